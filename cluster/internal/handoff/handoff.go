@@ -1,6 +1,8 @@
-// Package handoff decides who owns a partition. An owner hands its partition to a second replica
-// without losing a charge, and at no time do both replicas decide. The package has no clock, no
-// lock and no I/O. The caller sends the messages.
+// Package handoff is the lowest of three layers: it decides who owns a partition, package partition
+// moves and copies the buckets, and package ownership adds the lock, the clock and the I/O.
+//
+// An owner hands its partition to a second replica without losing a charge, and at no time do both
+// replicas decide. The caller sends the messages.
 //
 //	p.Release(view, receiver)                       // the ring names another owner
 //	m, due := p.Pending(view, receiver, receiver)   // send m until an answer comes
@@ -33,8 +35,8 @@
 // After a network split a partition may have two owners. One of the two sends a transfer, and the
 // receiver merges both buckets of each key.
 //
-// The tests run the handlers in every order of events: messages are lost, delayed and repeated,
-// and replicas join, leave, restart and crash. Without any of the rules a test fails.
+// The tests run the handlers in every order of events: messages are lost, delayed and repeated, and
+// replicas join, leave, restart and crash. Removing any one rule makes a test fail.
 package handoff
 
 import "github.com/shoal-dev/shoal/cluster/internal/replica"
@@ -57,14 +59,14 @@ func later(v, w Version) Version {
 	return v
 }
 
-// State is the relation of a replica to a partition.
+// State is a replica's ownership state for one partition.
 type State uint8
 
 // The states. The documentation of the package has a table of the transitions.
 const (
 	None      State = iota // not the owner; the replica may have a copy
 	Owned                  // the owner; the replica decides requests
-	Sending                // a transfer is under way, and the receiver hasn't answered
+	Sending                // a transfer is in flight, and the receiver hasn't answered
 	Uncertain              // the replica can't know the owner, and may have the latest buckets
 )
 
@@ -76,28 +78,29 @@ func (s State) String() string {
 // Kind is the kind of a Message. The numbers are part of the protocol between replicas.
 type Kind uint8
 
-// The kinds of messages: three requests, then the answers.
+// The kinds of messages: three requests, then the answers. "The receiver" is always the receiver of
+// the request.
 const (
 	Transfer    Kind = iota + 1 // the receiver shall own the partition; comes with the buckets
 	Claim                       // the sender wants to own a partition without an owner
 	Query                       // an uncertain replica asks whether the receiver is the owner
-	Accepted                    // to Transfer: the receiver owns the partition
-	Rejected                    // to Transfer: not accepted, now or later
-	Forgotten                   // to Transfer: the receiver can't know whether it accepted the transfer earlier
-	Consent                     // to Claim: granted; comes with the receiver's copy of the buckets
-	OwnedHere                   // to Claim and Query: the receiver is the owner
-	SendingHere                 // to Claim: the receiver was the owner, and its transfer is under way
-	Outbid                      // to Claim: the receiver has seen a later version
-	OtherView                   // to Claim: the receiver has a different view
+	Accepted                    // answers Transfer: the receiver owns the partition
+	Rejected                    // answers Transfer: not accepted, now or later
+	Forgotten                   // answers Transfer: the receiver can't know whether it accepted the transfer earlier
+	Consent                     // answers Claim: granted; comes with the receiver's copy of the buckets
+	OwnedHere                   // answers Claim and Query: the receiver is the owner
+	SendingHere                 // answers Claim: the receiver was the owner, and its transfer is in flight
+	Outbid                      // answers Claim: the receiver has seen a later version
+	OtherView                   // answers Claim: the receiver has a different view
 )
 
-// Message tells an incarnation about a partition. A restarted replica ignores
-// messages to its predecessor.
+// Message is a request or an answer about one partition, addressed to one incarnation. A restarted
+// replica ignores messages to its predecessor.
 type Message struct {
 	Kind    Kind
 	From    replica.Incarnation
 	To      replica.Incarnation
-	Version Version // the version of the request, also in the answer
+	Version Version // the version of the request, which the answer repeats
 	Latest  Version // answers only: the latest version that the receiver has seen
 	View    uint64  // Claim only: View.Hash of the sender
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// Partition is the relation of one replica to one partition. The zero value belongs to a new
+// Partition is one replica's handoff state for one partition. The zero value is the state of a new
 // replica. A Partition is not safe for concurrent use.
 type Partition struct {
 	state    State
@@ -16,7 +16,7 @@ type Partition struct {
 	receiver replica.Incarnation
 	accepted []transfer // the latest transfer from each sender
 	dropped  Version    // the latest version removed from accepted
-	claim    *claim     // nil if no claim is under way
+	claim    *claim     // nil if no claim is in progress
 }
 
 type transfer struct {
@@ -29,21 +29,21 @@ type claim struct {
 	consented []replica.Incarnation
 }
 
-// State returns the present state.
+// State returns the current state.
 func (p *Partition) State() State { return p.state }
 
 // Version returns the latest version seen so far. A new owner's version is later than the
 // versions of all earlier owners, except after a split.
 func (p *Partition) Version() Version { return p.version }
 
-// Observe notes the version of an owner, for example after a copy.
+// Observe records the version of an owner, for example after a copy.
 func (p *Partition) Observe(v Version) { p.version = later(p.version, v) }
 
-// Claiming reports whether a claim is under way.
+// Claiming reports whether a claim is in progress.
 func (p *Partition) Claiming() bool { return p.claim != nil }
 
 // Release begins a transfer. From now on the replica decides nothing, and Pending returns the
-// transfer. Release does nothing without the ownership.
+// transfer. Release does nothing unless the replica is the owner.
 func (p *Partition) Release(v *replica.View, receiver replica.Incarnation) {
 	if p.state != Owned || receiver == v.Self || receiver == 0 {
 		return
@@ -78,7 +78,8 @@ func (p *Partition) Suspend() {
 	}
 }
 
-// ViewChanged must be called after each change of the members.
+// ViewChanged cancels a running claim, gives up a transfer to a departed replica, and forgets
+// departed senders. It must be called after each change of the members.
 func (p *Partition) ViewChanged(v *replica.View) {
 	p.claim = nil
 	if p.state == Sending && v.HasDeparted(p.receiver) {
@@ -94,7 +95,7 @@ func (p *Partition) ViewChanged(v *replica.View) {
 }
 
 // Pending returns the message to a replica that is due now, if any. The message stays due until
-// Receive gets an answer. An uncertain replica sends its query to mayOwn.
+// Receive gets an answer. An uncertain replica sends its query to likelyOwner.
 func (p *Partition) Pending(v *replica.View, to, mayOwn replica.Incarnation) (Message, bool) {
 	m := Message{From: v.Self, To: to, Version: p.sent}
 	switch {
@@ -112,9 +113,9 @@ func (p *Partition) Pending(v *replica.View, to, mayOwn replica.Incarnation) (Me
 	return m, true
 }
 
-// Force counts a silent member as consenting, so that a dead link can't block a claim forever.
-// The silent member may be the owner. So Force has the guarantees of a network split, and is only
-// for members with a long silence. Force reports whether a claim waited for the member.
+// Force counts a silent member as consenting, so that a dead link can't block a claim forever. The
+// silent member may be the owner. So Force may create a second owner, as a network split does, and
+// is only for members with a long silence. Force reports whether a claim waited for the member.
 func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 	if !p.Awaits(silent) || !slices.Contains(v.Members, silent) {
 		return false

@@ -13,7 +13,7 @@ type Effect uint8
 const (
 	Nothing Effect = iota
 	Replace        // the ownership begins with the buckets of the message
-	Merge          // two owners have met: merge the buckets of the message with the present buckets
+	Merge          // two owners have met: merge the buckets of the message with the local buckets
 )
 
 // Receive handles a message, request or answer. The caller must send the answer unless the
@@ -48,8 +48,8 @@ func (p *Partition) WouldOwn(v *replica.View, m Message) bool {
 	return isForUs && isNew && p.state != Owned && !v.Leaving
 }
 
-// Decline makes Receive reject the transfer with a version, also if it comes again later. The
-// replica must not have accepted that transfer.
+// Decline makes Receive reject the transfer with the given version, even if it comes again later.
+// The replica must not have accepted that transfer.
 func (p *Partition) Decline(transfer Version) {
 	p.version, p.fence = later(p.version, transfer), later(p.fence, transfer)
 }
@@ -57,7 +57,7 @@ func (p *Partition) Decline(transfer Version) {
 func (p *Partition) receiveTransfer(v *replica.View, m Message) (Kind, Effect) {
 	switch {
 	case !m.Version.After(p.acceptedFrom(m.From)):
-		return Accepted, Nothing // a repetition
+		return Accepted, Nothing // a duplicate of an accepted transfer
 	case p.state == Owned:
 		p.accept(m)
 		return Accepted, Merge
@@ -133,9 +133,8 @@ func (p *Partition) receiveClaimAnswer(v *replica.View, m Message) {
 		return
 	}
 	p.claim = nil
-	// The uncertain A has claimed the partition, and B answers that it is the owner. That settles
-	// the question. A can't wait for B's transfer to do so: if A has no room, B keeps the
-	// partition.
+	// The uncertain A has claimed the partition, and B answers that it is the owner. That ends A's
+	// uncertainty. A can't wait for B's transfer to do so: if A has no room, B keeps the partition.
 	if p.state == Uncertain && m.Kind == OwnedHere {
 		p.state = None
 	}

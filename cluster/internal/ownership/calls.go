@@ -15,11 +15,12 @@ import (
 const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
 
 const (
-	// A call may take callTimeout and timeoutPerByte for each byte. A shorter time doesn't help, because TCP
-	// repeats what is lost. With a time below the round trip no call would ever succeed.
+	// A call times out after callTimeout plus timeoutPerByte for each byte. A shorter timeout
+	// wouldn't help, because TCP retransmits lost packets, and below the round-trip time no call
+	// would ever succeed.
 	callTimeout    = 2 * time.Second
 	timeoutPerByte = time.Microsecond
-	// maxAnswers is the length of a full batch of answers.
+	// maxAnswerBytes is the size at which a batch of answers is full.
 	maxAnswers = 256 << 10
 )
 
@@ -57,7 +58,7 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 	}
 	answers := partition.NewBatch(from)
 	needsPass := false
-	defer func() { // once for the batch, because a pass looks at all partitions
+	defer func() { // wake moveLoop only once per batch, because it scans all partitions
 		if needsPass {
 			o.moves.Send()
 		}

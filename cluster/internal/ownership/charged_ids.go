@@ -8,11 +8,11 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// maxDecisions is more than an owner decides between two copies.
+// maxDecisions bounds the decisionQueue. An owner decides fewer requests between two copies.
 const maxDecisions = 1 << 16
 
-// decisions of the owner wait here for the next copy, because requests can't use the Table; see
-// charges.
+// decisionQueue holds the IDs of the requests that the owner charged, until the next copy. Requests
+// can't call the Table directly; see chargeQueue.
 type decisions struct {
 	mu      sync.Mutex
 	waiting []decision
@@ -23,8 +23,8 @@ type decision struct {
 	partition int
 }
 
-// DecideForPeer is store.Store.Decide for the request of another replica. It also notes the
-// request's ID for the next copy.
+// DecideForPeer decides another replica's request if this replica is the owner. If the request is
+// charged, it records the ID for the next copy.
 //
 // The owner A charges a request of C, but answers too late, so C admits it by other means and
 // reports it. A copies the charge to the standby B, and crashes. B takes over and gets C's report.

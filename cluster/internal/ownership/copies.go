@@ -7,7 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
 )
 
-// copyLoop sleeps while the store has no changes and each standby has a whole copy.
+// copyLoop sends copies every CopyInterval. It sleeps while the store has no changes and each
+// standby has a whole copy.
 func (o *Ownership) copyLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		isActive := o.sendCopies(ctx)
@@ -49,8 +50,8 @@ func (o *Ownership) lackStandbys() []int {
 	return o.table.LackStandbys(o.Now())
 }
 
-// chooseStandby locks for one partition only, because whole copies take long, and requests wait for
-// transfers that need the lock.
+// chooseStandby gives partition i a standby if needed. It locks o.mu for one partition at a time,
+// because whole copies are slow to make, and requests wait for transfers that need the lock.
 func (o *Ownership) chooseStandby(i int) (waits bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,11 +62,11 @@ func (o *Ownership) chooseStandby(i int) (waits bool) {
 	return o.table.ChooseStandby(i, o.Now())
 }
 
-// collectChanges puts all changes into the outboxes, and notes whether a snapshot is due. o.mu is
+// collectChanges puts all changes into the outboxes, and records whether a snapshot is due. o.mu is
 // held.
 func (o *Ownership) collectChanges() {
 	now := o.Now()
-	o.collectDecisions(now) // most of them, while no shard is locked
+	o.collectDecisions(now) // collect most decisions now, while no shard is locked
 	wanted := func(i int, isSaved bool) bool {
 		// Requests go on meanwhile. Only here, under the shard's lock, do the collected IDs match
 		// the charges in the copy. That matters if this replica crashes and the standby B gets a

@@ -14,7 +14,7 @@ import (
 
 const (
 	leaveInterval = 10 * time.Millisecond
-	// aloneTimeout is how long a leaving replica looks for a member with a sign of life.
+	// aloneTimeout is how long HandOver keeps trying while no staying member is reachable.
 	aloneTimeout = time.Second
 	// passOnTimeout bounds PassOnRetired.
 	passOnTimeout = time.Second
@@ -30,8 +30,8 @@ var (
 //
 // Every partition, copy and report must reach an owner; otherwise the result is an error. That
 // includes the copy of an owner that has just crashed. Then HandOver waits until those owners have
-// standbys and snapshots, and logs a warning if ctx ends first. A successor with the same name ends
-// the wait like ctx.
+// standbys and snapshots, and logs a warning if ctx ends first. The wait also ends if a newer
+// replica takes this replica's name.
 func (o *Ownership) HandOver(ctx context.Context) error {
 	// Save once more, without the partitions that are safe elsewhere. Their old counts in our last
 	// snapshot could otherwise undo a later reset.
@@ -47,7 +47,7 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 		if now.Sub(heard) > aloneTimeout {
 			err = errNoReceiver
 		}
-		if latest.IsReplaced { // the members ignore this replica, so what they have confirmed before is final
+		if latest.IsReplaced { // the members now ignore this replica, so keep the previous counts
 			err = errReplaced
 		} else {
 			left = latest
@@ -74,7 +74,8 @@ func (o *Ownership) unfinished(now clock.Instant) partition.Unfinished {
 }
 
 // PassOnRetired gives an old member the copies that this replica still has after HandOver, in case
-// a new release crashes with all newer ones. It tries once, because nothing else depends on them.
+// a new release crashes and takes all newer copies with it. It tries once, because nothing else
+// depends on them.
 func (o *Ownership) PassOnRetired(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, passOnTimeout)
 	defer cancel()

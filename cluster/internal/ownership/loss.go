@@ -12,18 +12,18 @@ import (
 	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
-// losses has the partitions whose loss isn't logged yet.
+// losses tracks lost partitions and unreadable items, for the metrics and the log.
 type losses struct {
-	count    int64           // with the logged ones
-	blank    map[int]error   // taken over without a current copy, but a snapshot may still fill them
-	unlogged map[error][]int // by reason
+	count    int64           // total number of lost partitions, logged or not
+	blank    map[int]error   // partitions taken over without a current copy; a snapshot may fill them
+	unlogged map[error][]int // lost partitions not yet logged, keyed by reason
 
 	nextWarning clock.Instant // the earliest time of the next warning about unreadable items
-	unreadable  int64         // items
+	unreadable  int64         // total number of unreadable items
 }
 
-// loseUnlessSaved counts a loss, or first looks into the snapshots if they may have the partition.
-// o.mu is held.
+// recordLossUnlessSaved records the loss of partition i. If a snapshot may still have the buckets,
+// it schedules a reload instead, and Refill decides. o.mu is held.
 func (o *Ownership) loseUnlessSaved(i int, reason error) {
 	if !o.Saves || errors.Is(reason, store.ErrNoRoom) {
 		o.lose(i, reason)
@@ -36,9 +36,9 @@ func (o *Ownership) loseUnlessSaved(i int, reason error) {
 	o.Reload()
 }
 
-// Refill calls load, which should Restore the snapshots of all other replicas. Partitions
-// that were taken over without a copy, and are in none of them, are lost. If load hasn't ended,
-// that is still unknown, and another Refill must follow.
+// Refill calls load, which should Restore the snapshots of all other replicas. Partitions that were
+// taken over without a copy, and are in no snapshot, are then counted as lost. If load returns
+// false, it hasn't finished, and Refill must be called again.
 func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	o.mu.Lock()
 	blank := slices.Collect(maps.Keys(o.losses.blank))
@@ -56,7 +56,7 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	}
 }
 
-// lose counts a partition that has lost some or all of its buckets. o.mu is held, so another
+// recordLoss counts a partition that has lost some or all of its buckets. o.mu is held, so another
 // goroutine writes the log.
 func (o *Ownership) lose(i int, reason error) {
 	o.losses.count++
@@ -96,7 +96,8 @@ func (o *Ownership) SkipUnreadable(err error) error {
 	return o.skipUnreadableLocked(err)
 }
 
-// skipUnreadableLocked is SkipUnreadable while o.mu is held, so another goroutine writes the log.
+// skipUnreadableLocked implements SkipUnreadable. o.mu is held, so another goroutine writes the
+// log.
 func (o *Ownership) skipUnreadableLocked(err error) error {
 	skipped, others := unreadable.Split(err)
 	if skipped.Count == 0 {

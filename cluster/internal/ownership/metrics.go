@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// Metrics has numbers for cluster.Metrics and cluster.OwnershipStatus, which explain them.
+// Metrics holds the values for cluster.Metrics and cluster.OwnershipStatus, which explain them.
 type Metrics struct {
 	Owned, Sending, Uncertain                int
 	WithoutStandby                           int
@@ -21,7 +21,7 @@ type Metrics struct {
 	Forgiven, IgnoredRefunds                 int64
 }
 
-// Metrics returns the present numbers.
+// Metrics returns the current metrics.
 func (o *Ownership) Metrics() Metrics {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,7 +61,7 @@ func (o *Ownership) Partitions() []Partition {
 	return all
 }
 
-// state returns the word for the role of this replica. o.mu is held.
+// stateName returns the value of Partition.State for partition i. o.mu is held.
 func (o *Ownership) state(i int) string {
 	switch role := o.table.Status(i).Role; {
 	case role == partition.Owner:

@@ -10,22 +10,22 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// moveLoop sends all messages except copies: claims, transfers and reports.
+// This file sends all messages except copies: claims, transfers and reports.
 
 const (
-	// moveInterval is the time between two passes, as long as a partition is active.
+	// moveInterval is the time between two scans for due messages, while any partition is active.
 	moveInterval = 50 * time.Millisecond
-	// reportInterval is the shortest time between two passes for new charges.
+	// reportInterval is the shortest time between two scans triggered by new charges.
 	reportInterval = 5 * time.Millisecond
-	// maxMoves is the length of a full batch. It is short, because requests for its partitions wait
-	// for all of it.
+	// maxBatchBytes is the size at which a batch is full. It is small, because requests for the
+	// partitions in a batch wait until the whole batch has arrived.
 	maxMoves = 64 << 10
-	// After a long batch the sender pauses for delayPerByte for each byte, so that requests notice
-	// little: 2 MB/s.
+	// After a large batch the sender sleeps delayPerByte for each byte. That limits moves to 2
+	// MB/s, so that they barely delay requests.
 	delayPerByte = 500 * time.Nanosecond
 )
 
-// moveLoop sleeps while no partition is active.
+// moveLoop sends the due messages. It sleeps while no partition is active.
 func (o *Ownership) moveLoop(ctx context.Context) {
 	for idle.Wait(ctx, o.moves) {
 		for ctx.Err() == nil {
@@ -38,7 +38,7 @@ func (o *Ownership) moveLoop(ctx context.Context) {
 	}
 }
 
-// reportLoop wakes moveLoop once for many charges, because a pass looks at all partitions.
+// reportLoop wakes moveLoop once for many charges, because moveLoop scans all partitions.
 func (o *Ownership) reportLoop(ctx context.Context) {
 	for idle.Wait(ctx, o.charged) {
 		o.moves.Send()
@@ -46,7 +46,7 @@ func (o *Ownership) reportLoop(ctx context.Context) {
 	}
 }
 
-// pass starts the calls that are due now, one at most for each member.
+// startDueCalls starts the calls that are due now, one at most for each member.
 func (o *Ownership) pass(ctx context.Context) (isActive bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -63,7 +63,7 @@ func (o *Ownership) pass(ctx context.Context) (isActive bool) {
 	return isActive
 }
 
-// call sends the messages about some partitions to a member.
+// sendDue sends a member one batch with the due messages of the given partitions.
 func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int) {
 	defer func() {
 		o.mu.Lock()
@@ -95,11 +95,12 @@ func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int)
 		idle.Sleep(ctx, time.Duration(len(batch))*delayPerByte)
 	}
 	if len(batch) > maxMoves {
-		o.moves.Send() // for the partitions that are left
+		o.moves.Send() // the batch was full, so more partitions may be due
 	}
 }
 
-// appendDue locks for one partition only, because a transfer takes long to write.
+// appendDue appends partition i's due message to batch. It locks o.mu for one partition at a time,
+// because a transfer is slow to encode.
 func (o *Ownership) appendDue(batch []byte, i int, to replica.Incarnation) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()

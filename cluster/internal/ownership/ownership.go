@@ -1,7 +1,9 @@
-// Package ownership runs the protocol of package partition, which moves partitions between replicas
-// and copies their buckets to a standby. It has the lock, the clock, the goroutines and the calls,
-// and decides only what concerns the whole process: when it has been paused, and when a leaver
-// gives up.
+// Package ownership is the highest of three layers: package handoff decides who owns a partition,
+// package partition moves and copies the buckets, and this package adds the lock, the clock and the
+// I/O.
+//
+// It runs the goroutines and makes the calls, and decides only what concerns the whole process:
+// whether it was paused, and when a leaver gives up.
 //
 //	o := ownership.New(ownership.Config{Self: incarnation, Store: store, ...})
 //	o.SetView(view)     // after each change of the members
@@ -32,20 +34,20 @@ import (
 // Config connects an Ownership with its replica.
 type Config struct {
 	Self        replica.Incarnation
-	Store       *store.Store // with Config.Track
+	Store       *store.Store // must track changes; see store.Config
 	Answers     *transport.AnswerCache
 	Slots       Slots
 	Saves       bool          // the replica has snapshots, and calls the methods in snapshots.go
-	Reload      func()        // with Saves: has Refill called soon; must not wait
-	Checks      bool          // see partition.Config
-	ConnectTime time.Duration // see partition.Config
+	Reload      func()        // schedules a call of Refill if SavesSnapshots; must not block
+	Checks      bool          // verify the invariants after each step; for tests
+	ConnectTime time.Duration // extra time for distant replicas to connect to a new member
 
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the
 	// payload. The timeout grows if either replica is overloaded.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error)
 	// SilentSince returns transport.Health.SilentSince of a member.
 	SilentSince func(replica.Incarnation) clock.Instant
-	// HasStayedMember asks the members whether they have kept this replica all the time.
+	// HasStayedMember asks the members whether this replica has been a member without interruption.
 	HasStayedMember func() bool
 	// IsCutOff returns transport.Health.IsCutOff of a member.
 	IsCutOff func(replica.Incarnation) bool
@@ -54,7 +56,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Slots has the running requests under concurrency limits, and moves with the partitions. The
+// Slots tracks the running requests under concurrency limits, which move with the partitions. The
 // methods are called under a lock, and may call only the Routes of the Ownership.
 type Slots interface {
 	InCensus(partition int) bool
@@ -63,15 +65,15 @@ type Slots interface {
 	StartCensus(partition int, at []replica.Incarnation)
 }
 
-// Ownership knows the owner of each partition, and has the partitions of the local replica. An
+// Ownership knows the owner of each partition, and manages the partitions of the local replica. An
 // Ownership is safe for concurrent use.
 type Ownership struct {
 	Config
 
-	// Requests use these fields, so they need no lock.
+	// Requests use these fields without holding mu.
 	*partition.Routes
-	arrival   atomic.Value // see Arrival
-	lastAlive atomic.Int64 // see Suspended
+	arrival   atomic.Value // the chan struct{} that Arrival returns
+	lastAlive atomic.Int64 // the clock.Instant at which the process was last seen running
 	charges   charges
 	decisions decisions
 
@@ -80,7 +82,7 @@ type Ownership struct {
 
 	mu             sync.Mutex // never held during a call
 	table          *partition.Table
-	calling        map[replica.Incarnation]bool // members with a running call about moves
+	calling        map[replica.Incarnation]bool // members to which moveLoop has a call in flight
 	progress       saveProgress
 	losses         losses
 	suspensions    int64
@@ -116,7 +118,7 @@ func (o *Ownership) SetView(v replica.View) {
 		return
 	}
 	if v.Leaving {
-		o.markUnsaved() // the last snapshots need the copies that no owner confirms
+		o.markUnsaved() // the final snapshot must include copies that no owner has confirmed
 	}
 	o.moves.Send()
 	o.copies.Send()
@@ -142,14 +144,14 @@ func (o *Ownership) Run(ctx context.Context) {
 	o.moveLoop(ctx)
 }
 
-// Arrival returns a channel that is closed when the next ownership begins. Get the channel before
-// the last look at Store.
+// Arrival returns a channel that is closed when this replica next acquires a partition, or resumes
+// after a pause. Get the channel before checking the Store, or a wakeup may be missed.
 func (o *Ownership) Arrival() <-chan struct{} { return o.arrival.Load().(chan struct{}) }
 
 func (o *Ownership) announceArrival() { close(o.arrival.Swap(make(chan struct{})).(chan struct{})) }
 
 // IsSettled reports whether the cluster can decide requests, and all partitions that are assigned
-// to this replica have arrived, as far as it has room for them.
+// to this replica have arrived, except those that it declined for lack of room.
 func (o *Ownership) IsSettled() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 
 const (
 	watchdogInterval = 250 * time.Millisecond
-	// maxPause is how long the process may be paused and keep its partitions. The cluster gives the
-	// partitions of a silent replica away no earlier.
+	// maxPause is how long the process may be paused and keep its partitions. The cluster waits at
+	// least this long before it takes over a silent replica's partitions.
 	maxPause = time.Second
 )
 
@@ -27,27 +27,28 @@ func (o *Ownership) watchdogLoop(ctx context.Context) {
 		}
 		o.lastAlive.Store(int64(max(now, 1)))
 		if hasSettled := o.ExpireRoutes(now, o.SilentSince); hasSettled {
-			// In another goroutine, because a long wait for the lock would delay the pulse, and
-			// look like a pause of the process.
+			// Use another goroutine, because a long wait for the lock would delay the update of
+			// lastAlive, and look like a pause of the process.
 			o.Go("repeating drops", o.repeatDrops)
 		}
 	}
 }
 
-// Suspended reports whether the process has been paused, so that a pulse is more than maxPause
-// late.
+// Suspended reports whether the process was paused, that is, whether the update of lastAlive is
+// more than maxPause late.
 //
 // A's machine is paused for a minute, and B takes over. When A wakes up, its waiting requests may
-// run before watchdogLoop does, and would be decided from stale buckets. So each request checks the
-// pulse itself, and A decides nothing as an owner until resume has run.
+// run before watchdogLoop does, and would be decided from stale buckets. So each request checks
+// lastAlive itself, and A decides nothing as an owner until resume has run.
 func (o *Ownership) Suspended(now clock.Instant) bool {
 	last := o.lastAliveAt()
 	return last != 0 && now.Sub(last) > watchdogInterval+maxPause
 }
 
-// RecordAlive stands in for a late pulse. In an overloaded process, watchdogLoop can wait for seconds
-// while requests keep running. Each of them proves that the machine is up and the port is open, so
-// that no member has taken over, and the replica needn't claim its partitions again.
+// RecordAlive updates lastAlive from a request if watchdogLoop is late. In an overloaded process,
+// watchdogLoop can wait for seconds while requests keep running. Each of them proves that the
+// machine is up and the port is open, so that no member has taken over, and the replica needn't
+// claim its partitions again.
 func (o *Ownership) RecordAlive(now clock.Instant) {
 	last := o.lastAliveAt()
 	isLate := last != 0 && now.Sub(last) > watchdogInterval
@@ -60,8 +61,8 @@ func (o *Ownership) RecordAlive(now clock.Instant) {
 func (o *Ownership) lastAliveAt() clock.Instant { return clock.Instant(o.lastAlive.Load()) }
 
 // resume ends a suspension. If only the process was paused, its port has stayed open, the members
-// have kept it, and it simply goes on. If the machine was, they may have taken over. Then its
-// partitions become uncertain, and are claimed again or given to their new owners.
+// have kept it, and it simply goes on. If the whole machine was paused, the members may have taken
+// over. Then its partitions become uncertain, and are claimed again or given to their new owners.
 func (o *Ownership) resume() {
 	hasStayed := o.HasStayedMember()
 	o.mu.Lock()

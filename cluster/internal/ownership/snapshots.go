@@ -14,16 +14,17 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// This file has what package snapshots needs.
+// This file implements the methods that package snapshots calls.
 
 // maxSiblingAge keeps sums of times within an int64.
 const maxSiblingAge = 366 * 24 * time.Hour
 
-// saveProgress says what the storage lacks. Snapshots are numbered from 1.
+// saveProgress tracks which changes aren't in the storage yet. Snapshots are numbered from 1.
 type saveProgress struct {
 	hasUnsaved   bool // there are changes since the last snapshot began
 	begun, saved int  // the last snapshot that has begun, and the last one in the storage
-	// arrival is the first snapshot with all buckets that a partition has got from elsewhere.
+	// firstComplete holds, for each partition, the number of the first snapshot that includes all
+	// buckets that this replica acquired or merged.
 	arrival [ring.Partitions]int
 }
 
@@ -36,8 +37,8 @@ func (o *Ownership) markUnsaved() {
 	o.saves.Send()
 }
 
-// Changed returns a channel that receives when HasUnsaved becomes true. Only a replica that calls
-// Run has the channel; a standalone replica has store.Store.Changed.
+// Changed returns a channel that receives when HasUnsaved becomes true. It works only while Run is
+// running; a standalone replica uses store.Store.Changed.
 func (o *Ownership) Changed() <-chan struct{} { return o.saves }
 
 // HasUnsaved reports whether there are changes since the last call of CopyAll or CopyChanges.
@@ -52,7 +53,7 @@ func (o *Ownership) HasUnsaved() bool {
 
 // CopyAll yields a whole snapshot, for Restore: the buckets of all long limits for which this
 // replica may be the last holder. There are at most store.Shards parts, and each but the last has
-// at least partBytes. Saved or SaveAgain must follow.
+// at least partBytes. The caller must then call Saved or SaveAgain.
 func (o *Ownership) CopyAll(partBytes int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		o.beginSnapshot()
@@ -75,7 +76,8 @@ func (o *Ownership) beginSnapshot() {
 	o.progress.begun++
 }
 
-// appendShard locks o.mu for few partitions, because a transfer or a copy may wait for the lock.
+// appendShard appends the snapshot of one shard's partitions to b. It locks o.mu for one shard at a
+// time, because a transfer or a copy may be waiting for the lock.
 func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -87,9 +89,9 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	return pb.Append(b, &saved)
 }
 
-// CopyChanges is like CopyAll for the buckets that have changed since the last call of that. It
-// returns nil if they exceed maxBytes, or if more has happened, such as the arrival of a partition.
-// Then CopyAll must follow.
+// CopyChanges returns a snapshot of the buckets changed since the last CopyAll. It returns nil if
+// the changes exceed maxBytes, or if a whole snapshot is needed, as after the arrival of a
+// partition. The caller must then call CopyAll.
 func (o *Ownership) CopyChanges(maxBytes int) (changes []byte) {
 	const partitionsPerLock = 64
 	o.beginSnapshot()
@@ -119,7 +121,7 @@ func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) 
 			return b, false
 		}
 		if len(changes) == 0 {
-			copies[0].Copy = nil                 // the whole snapshot has its history
+			copies[0].Copy = nil                 // unchanged: reuse the whole snapshot's copy
 			age = age.Truncate(time.Millisecond) // equal ages compress well
 		}
 		copies[0].BaseAge = int64(age)
@@ -128,7 +130,7 @@ func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) 
 	return pb.Append(b, &saved), true
 }
 
-// Saved notes that the last snapshot is in the storage.
+// Saved records that the last snapshot is in the storage.
 func (o *Ownership) Saved() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -142,11 +144,11 @@ func (o *Ownership) SaveAgain() {
 	o.markUnsaved()
 }
 
-// Restore brings the buckets in one part of a whole snapshot to their owners. changes is nil, or a
-// later result of CopyChanges, and then age is that of the changes. Of two snapshots of one
-// replica, restore the later first. A negative age says that the wall clock has gone backwards.
-// Then no token comes back, and calendar windows end when the present clock says. Unreadable items
-// are skipped; the error says that no partition is left.
+// Restore loads one part of a whole snapshot, and passes its buckets to their owners. changes is
+// nil, or a later result of CopyChanges, in which case age is the age of the changes. Restore a
+// replica's newer snapshots first. A negative age means that the wall clock went backwards. Then no
+// tokens are refilled, and calendar windows end by the current clock. Unreadable items are skipped;
+// Restore fails only if no partition is readable.
 func (o *Ownership) Restore(name string, whole, changes []byte, age time.Duration) error {
 	defer o.moves.Send()
 	saved := new(pb.SavedPartitions)
@@ -182,13 +184,13 @@ func patch(whole *pb.SavedPartitions, changes []byte, skipped *unreadable.Items)
 	for _, p := range changed.Partitions {
 		i := slices.IndexFunc(whole.Partitions, func(w *pb.SavedPartition) bool { return w.Partition == p.Partition })
 		if i < 0 {
-			continue // it is in another part
+			continue // the partition is in another part
 		}
 		patched.Partitions = append(patched.Partitions, p)
 		base, buckets := whole.Partitions[i].Copy, p.Copy.GetBuckets()
 		p.Copy = cmp.Or(p.Copy, base) // an unchanged partition has no copy of its own
 		if p.Copy == nil || p.Partition >= ring.Partitions {
-			continue // Restore finds it unreadable
+			continue // nothing valid to patch; leave the entry to Restore
 		}
 		var err error
 		p.Copy.Buckets, err = patcher.Patch(int(p.Partition), base.GetBuckets(), buckets, time.Duration(p.BaseAge))
@@ -204,14 +206,16 @@ func (o *Ownership) restore(i int, c *pb.Copy, name string, made clock.Instant) 
 	o.table.Restore(i, c, name, made, o.Now())
 }
 
-// Needs is partition.Table.Needs.
+// NeedsSnapshot reports whether the named snapshot has a copy that isn't safe at its owner yet, and
+// that no later snapshot contains.
 func (o *Ownership) Needs(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.table.Needs(name)
 }
 
-// AskOwners is partition.Table.AskOwners.
+// AskOwners starts polling the other owners until they have saved all buckets that they acquired or
+// merged.
 func (o *Ownership) AskOwners() {
 	defer o.moves.Send()
 	o.mu.Lock()
@@ -219,7 +223,8 @@ func (o *Ownership) AskOwners() {
 	o.table.AskOwners(o.Now())
 }
 
-// OwnersHaveSaved is partition.Table.OwnersHaveSaved.
+// OwnersHaveSaved reports whether all owners have saved the buckets that they acquired or merged.
+// Call AskOwners first.
 func (o *Ownership) OwnersHaveSaved() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// check returns an error if an invariant is broken. They hold between any two steps.
+// check returns an error if an invariant is broken. The invariants hold between any two steps.
 func (p *partition) check() error {
 	isOwner, route := p.isOwner(), &p.routes[p.number]
 	for _, invariant := range []struct {

@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// A replica that has something the owner may lack talks to the owner until it confirms everything:
+// A replica with data that the owner may lack polls the owner until all of it is confirmed:
 //
 //	sendReports     the reports, and the siblings once the owner is known to lack them
 //	reportsCharged  the number of the last charged report, the owner's history, and whether the
@@ -22,29 +22,31 @@ import (
 // decide requests, and gossip has usually found out whether the owner has crashed.
 const SubstituteDelay = 3 * time.Second
 
-// confirmProgress is the progress of the questions to the owner.
+// confirmProgress tracks the requests for the owner's confirmation.
 type confirmProgress struct {
-	since, next   clock.Instant // the first question, and the earliest time of the next one
+	since, next   clock.Instant // when the requests began, and the earliest time of the next one
 	answered      clock.Instant // when the owner last answered
-	lacksSiblings bool          // says its last answer
-	given         history       // of the siblings in the last message to a substitute
+	lacksSiblings bool          // the owner's last answer showed that it lacks a sibling
+	given         history       // history of the siblings last sent to a substitute
 }
 
 func (c *confirmProgress) start(now clock.Instant) { c.since, c.next = now, now }
 
-// backOff asks less often the longer a confirmation takes, but at least once a second.
+// backOff schedules the next request. The delay grows with the time waited, up to a second.
 func (c *confirmProgress) backOff(now clock.Instant) {
 	c.next = now.Add(min(now.Sub(c.since)/4, time.Second))
 }
 
-// needsConfirmation reports whether the replica waits for the owner about anything but its reports.
+// needsConfirmation reports whether the owner must still confirm the replica's buckets or siblings.
+// It doesn't consider reports.
 func (p *partition) needsConfirmation() bool { return p.retention != released || len(p.siblings) > 0 }
 
 func (p *partition) shouldAsk() bool {
 	return p.ledger.IsWaiting() || p.needsConfirmation() && p.now >= p.confirmProgress.next
 }
 
-// confirmer returns the replica that should get what this replica has: the owner, or a substitute.
+// confirmer returns the recipient of this replica's reports and siblings: the owner, or a
+// substitute if a leaver can't reach the owner.
 func (p *partition) confirmer() replica.Incarnation {
 	owner := p.Owner(p.number)
 	hasWaited := p.view.Leaving && p.now.Sub(p.confirmProgress.since) >= SubstituteDelay
@@ -61,7 +63,7 @@ func (p *partition) confirmer() replica.Incarnation {
 	return owner
 }
 
-// askForConfirmation returns the message for the confirmer.
+// confirmationRequest returns the sendReports message for the owner or a substitute.
 func (p *partition) askForConfirmation(to replica.Incarnation) Message {
 	m := Message{Message: handoff.Message{Kind: sendReports}, isLeaving: p.view.Leaving}
 	if isSubstitute := to != p.Owner(p.number); isSubstitute {
@@ -70,7 +72,7 @@ func (p *partition) askForConfirmation(to replica.Incarnation) Message {
 		p.confirmProgress.given = p.siblingHistory()
 		return m
 	}
-	if p.ledger.Written == p.ledger.Acknowledged { // one report is under way at a time
+	if p.ledger.Written == p.ledger.Acknowledged { // one report is in flight at a time
 		p.ledger.Write()
 	}
 	m.reports = p.ledger.Reports
@@ -132,7 +134,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	p.ledger.Acknowledge(m.lastReports[p.Self])
 	p.confirmProgress.answered = p.now
 
-	// What the owner lacks becomes a sibling, and goes with the next question.
+	// If the owner lacks our buckets, they become a sibling, which the next request carries.
 	if p.retention != released {
 		p.keepUnlessIn(m.history())
 	}
@@ -143,8 +145,8 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.confirmProgress.lacksSiblings = lacksSiblings
 
-	// The retention ends when the owner has all. A leaver or a former owner also waits until that
-	// is safe.
+	// The retention ends when the owner has all our charges. A leaver or a former owner also waits
+	// until they would survive the owner's crash.
 	switch {
 	case p.retention == released:
 		return
@@ -185,7 +187,7 @@ func (p *partition) isLastBackup(s sibling, m *Message) bool {
 	case !m.isSafe:
 		return true
 	case p.incomplete:
-		return false // there is no room for a copy, so the sibling would stay for ever, outside the memory limit
+		return false // no copy fits, so the sibling would stay forever, outside the memory limit
 	}
 	// B is the standby of A. After a split, the second owner C overwrites B's copy, and B keeps A's
 	// buckets as a sibling. A confirms the sibling and calls it safe, because A believes that B
@@ -198,8 +200,8 @@ func (p *partition) hasUnconfirmedSibling() bool {
 	return slices.ContainsFunc(p.siblings, func(s sibling) bool { return !s.isConfirmed })
 }
 
-// receiveNotOwner handles the answer of a replica that isn't the owner. A substitute has kept the
-// siblings.
+// receiveNotOwner handles the answer of a replica that isn't the owner. If the sender stored our
+// siblings as a substitute, this replica drops them and ends its retention.
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
 		p.siblings = p.siblingsBeyond(p.confirmProgress.given) // a snapshot may have been loaded during the call
@@ -208,11 +210,11 @@ func (p *partition) receiveNotOwner(m *Message) {
 	p.Redirect(p.number, m.owner)
 }
 
-// Unfinished counts the partitions that keep a leaving replica.
+// Unfinished counts the partitions that keep a leaving replica from exiting.
 type Unfinished struct {
 	Needed     int // this replica has buckets that no owner is known to have
-	Unreported int // it has only charges
-	Unsafe     int // the owner has everything, but is the only one
+	Unreported int // only charges remain to be reported
+	Unsafe     int // the owner has everything, but no standby or no snapshot yet
 
 	HasReceiver bool // some member stays, and isn't cut off
 	IsReplaced  bool // a later incarnation has the name of this replica, so the members ignore it
@@ -242,7 +244,8 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 	return u
 }
 
-// isNeeded reports whether the replica has buckets of the partition that no owner is known to have.
+// hasUnconfirmedBuckets reports whether the replica has buckets of the partition that no owner is
+// known to have.
 func (p *partition) isNeeded() bool {
 	return p.handoff.State() != handoff.None || p.retention.awaitsConfirmation() || p.hasUnconfirmedSibling()
 }

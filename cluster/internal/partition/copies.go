@@ -24,38 +24,39 @@ const CopyInterval = 100 * time.Millisecond
 // maxOutbox bounds the bytes in the outbox of a slow standby.
 const maxOutbox = 2 << 20
 
-// outbox has the copies for one replica. They arrive in order, because the next call waits
-// for the end of the last call.
+// outbox queues the copies for one replica. They arrive in order, because the next call waits for
+// the end of the last call.
 type outbox struct {
-	copies         // for the next call
-	sending copies // of the call that is under way, if any
-	spare   []byte // the memory of the last batch, as long as one follows the other
+	copies         // queued for the next call
+	sending copies // the batch in flight, if any
+	spare   []byte // the last batch's buffer, reused until the outbox is idle
 }
 
 // maxSpare bounds outbox.spare. It is enough for a change in every partition.
 const maxSpare = 256 << 10
 
-// copies are a batch of messages.
+// copyBatch is an encoded batch of copyBuckets and dropCopy messages.
 type copies struct {
 	batch      []byte
 	partitions []int
-	since      clock.Instant // no change in the batch is older
+	since      clock.Instant // lower bound on the time of the batch's oldest change
 }
 
 func (box *outbox) isSending() bool { return box.sending.batch != nil }
 
-// isCongested reports whether the member is busy with copies, or more than limit bytes wait for it.
-// box may be nil.
+// isCongested reports whether a call is in flight, or more than limit bytes are queued. box may be
+// nil.
 func (box *outbox) isCongested(limit int) bool {
 	return box != nil && (box.isSending() || len(box.batch) > limit)
 }
 
-// HasStandby reports whether PutChanges needs the changes of a partition.
+// HasStandby reports whether partition i has a standby, so that its changes must be passed to
+// PutChanges.
 func (t *Table) HasStandby(i int) bool { return t.partitions[i].standby.replica != 0 }
 
-// RecordDecision notes a request of another replica that the owner has charged. The next copy names
-// it, so that copy must be made after the charge. It doesn't use the Store, whose shard may be
-// locked.
+// RecordDecision records that the owner charged another replica's request. The next copy lists the
+// request's ID, so that copy must be made after the charge. RecordDecision doesn't use the Store,
+// whose shard may be locked.
 func (t *Table) RecordDecision(i int, c reports.RequestCharge, now clock.Instant) {
 	if p := &t.partitions[i]; p.isOwner() {
 		p.chargedIDs.Add(now, c)
@@ -82,7 +83,7 @@ func (p *partition) putCopy(c bucketCopy) {
 	c.position, c.lastReports = p.position, p.lastReports
 	p.put(box, copyBuckets, c)
 	if box.since == 0 {
-		box.since = p.now.Add(-CopyInterval) // the time of the last look at the store
+		box.since = p.now.Add(-CopyInterval) // when the store was last scanned for changes
 	}
 }
 
@@ -115,7 +116,7 @@ type Call struct {
 }
 
 // TakeCopies returns the calls that should begin now. CopiesEnded must follow for each. isActive is
-// false if all outboxes are empty, and no call is under way.
+// false if all outboxes are empty, and no call is in flight.
 func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 	for _, to := range slices.Sorted(maps.Keys(t.outboxes)) {
 		switch box := t.outboxes[to]; {
@@ -134,8 +135,8 @@ func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 	return calls, isActive
 }
 
-// CopiesEnded notes the end of a call, after Receive has had its answers. Then its Batch may be
-// overwritten.
+// CopiesEnded records the end of a call. Pass the call's answers to Receive first. Afterwards the
+// Table may reuse c.Batch.
 func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	t.now = now
 	t.counts.CopiedBytes += int64(len(c.Batch))
@@ -153,8 +154,8 @@ func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	c.box.sending = copies{}
 }
 
-// copied notes that a call has reached a member. If that completes a new standby, all other members
-// can drop their copies.
+// copyDelivered records that a call reached a member. If the call brought a new standby its whole
+// copy, all other members are told to drop their copies.
 func (p *partition) copied(to replica.Incarnation) {
 	if p.standby.replica != to || p.standby.since == 0 {
 		return
@@ -194,13 +195,14 @@ func (p *partition) repeatCopy(to replica.Incarnation) {
 	case !p.isOwner(): // the next owner sends its own copies
 	case p.standby.replica == to:
 		p.loseStandby()
-	case p.standby.since == 0: // otherwise copied will send it
+	case p.standby.since == 0: // otherwise copyDelivered will send the dropCopy
 		p.putDrop(to)
 	}
 	p.CopiesDue()
 }
 
-// receiveCopy takes a copy from the owner. It returns the kind of the answer, or 0 if all is well.
+// receiveCopy installs a copy from the owner. It returns the kind of the answer, or 0 if all is
+// well.
 func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next := p.position
 	next.seq++
@@ -225,9 +227,9 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	fits := p.install(c, nothingCharged)
 	p.freshness = current
 	if c.whole && p.view.Leaving {
-		// The owner A hasn't heard that we are leaving. It has made us its standby, and now tells
-		// the former one to drop its copy. If we exited and A crashed, no current copy would be
-		// left. So we stay until A confirms that it has another standby (script 26).
+		// The owner A doesn't know yet that we are leaving. It has made us its standby, and now
+		// tells the former one to drop its copy. If we exited and A crashed, no current copy would
+		// be left. So we stay until A confirms that it has another standby (script 26).
 		p.retention = p.retention.after(ownerMayLack)
 		p.confirmProgress.start(p.now)
 	}
@@ -237,20 +239,20 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	return 0
 }
 
-// canBeReplacedBy reports whether a copy may overwrite the buckets. Usually it must be later than they
-// are.
+// canBeReplacedBy reports whether a copy may overwrite the buckets. Usually the copy must have a
+// later position.
 //
 // After a split, the second owner C sends A's standby B a copy that doesn't fit, and crashes. C's
 // version is higher than A's. A would normally catch up by merging C's buckets as a sibling, but
 // incomplete buckets never become one, so B would refuse A's copies forever. That is why incomplete
-// buckets give way to any other term (script 33).
+// buckets can be replaced by a copy from any other term (script 33).
 func (p *partition) canBeReplacedBy(c *bucketCopy) bool {
 	isOtherTerm := c.position.term != p.position.term
 	return c.position.after(p.position) || p.incomplete && isOtherTerm
 }
 
-// receiveDrop gives up a copy, because the owner has another standby. The result is that of
-// receiveCopy.
+// receiveDrop gives up a copy, because the owner has another standby. It returns the kind of the
+// answer, or 0 if no answer is needed.
 func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 	p.hadOwner = true
 	if !p.dropped.contains(owner.position) {

@@ -6,7 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/handoff"
 )
 
-// This file answers one question: do these buckets descend from those?
+// This file determines whether one copy of a partition descends from another.
 //
 // As in Raft, a term of a partition begins with a claim, and goes on through any number of
 // transfers. It has one owner at a time, so its copies form a line, and a later position contains
@@ -17,9 +17,9 @@ import (
 
 // position identifies a copy of a partition.
 type position struct {
-	term    handoff.Version // of the claim that began the term
-	version handoff.Version // of the owner
-	seq     uint64          // counts the copies
+	term    handoff.Version // version of the claim that began the term
+	version handoff.Version // version of the owner that made the copy
+	seq     uint64          // sequence number of the copy
 }
 
 // after reports whether p was made by a later owner than q, or later by the same owner. Only within
@@ -34,14 +34,14 @@ func (p position) after(q position) bool {
 // ancestry says where buckets come from.
 type ancestry struct {
 	position position // zero if the buckets come from no owner
-	past     history  // of other terms than position.term
-	// incomplete says that some buckets of the position are missing, for lack of room.
+	past     history  // last positions in terms other than position.term
+	// incomplete is true if some buckets are missing because they didn't fit in memory.
 	incomplete bool
 }
 
 func (a ancestry) isBlank() bool { return a.position == position{} }
 
-// history returns all that the buckets are known to contain.
+// history returns the positions that the buckets are known to contain.
 func (a ancestry) history() history {
 	if a.incomplete {
 		return nil
@@ -49,7 +49,8 @@ func (a ancestry) history() history {
 	return append(history{a.position}, a.past...)
 }
 
-// history has the last known position in each of some terms, recent terms first. It is immutable.
+// history is a version vector: the last known position in each term, recent terms first. It is
+// immutable.
 type history []position
 
 // maxTerms bounds a history. Buckets from a forgotten term are merged like those of a second owner.
@@ -66,8 +67,8 @@ func (h history) contains(positions ...position) bool {
 	return true
 }
 
-// learn adds the history of merged buckets to the past. Both histories take turns, so the oldest
-// terms of both are forgotten first.
+// mergeHistory adds the history of merged buckets to a.past. It interleaves the two histories, so
+// that truncation drops the oldest terms of both.
 func (a *ancestry) learn(other history) {
 	united := history{a.position}
 	for i := range max(len(other), len(a.past)) {
@@ -80,7 +81,8 @@ func (a *ancestry) learn(other history) {
 	a.past = united[1:min(len(united), 1+maxTerms)]
 }
 
-// with adds a position to a history that is not in use yet.
+// with adds q to h, keeping the later position of q's term. It modifies h, which must not be shared
+// yet.
 func (h history) with(q position) history {
 	i := slices.IndexFunc(h, func(p position) bool { return p.term == q.term })
 	if i < 0 {

@@ -12,9 +12,9 @@ import (
 type peers struct {
 	view     *replica.View                         // never nil
 	departed map[replica.Incarnation]clock.Instant // when each former member departed
-	joined   map[replica.Incarnation]clock.Instant // since when this replica knows a member that came after its first view
-	failing  map[replica.Incarnation]clock.Instant // all calls to a member since this time have failed
-	observed *observation                          // see observe; may be nil
+	joined   map[replica.Incarnation]clock.Instant // when each member appeared, if after our first view
+	failing  map[replica.Incarnation]clock.Instant // since when all calls to each member have failed
+	observed *observation                          // cached result of currentHealth, or nil
 }
 
 func newPeers(self replica.Incarnation) peers {
@@ -67,7 +67,7 @@ func (s *shared) isReplaced() bool {
 	return !slices.Contains(s.view.Members, s.Self) && !slices.Contains(s.view.AskOnly, s.Self)
 }
 
-// departedTTL is the time for which messages of a departed replica may still arrive.
+// departedTTL is how long a departed replica is remembered, since its messages may still arrive.
 const departedTTL = 10 * time.Minute
 
 func (t *Table) recordDepartures(last, next *replica.View) {

@@ -21,7 +21,7 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 	p := &t.partitions[m.partition]
 	var answer Message
 	t.update(p, func(p *partition) { answer = p.receive(m) })
-	if answer.Kind != handoff.Consent { // a consent names only a liveOwner, and never a guess
+	if answer.Kind != handoff.Consent { // a consent names only an owner known to be alive
 		answer.owner = t.Owner(p.number)
 	}
 	if answer.Kind != 0 {
@@ -31,7 +31,7 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 	return answers, p.isDueAfter(m.Kind), nil
 }
 
-// receive passes a message to the rule for its kind. An answer of kind 0 is none.
+// receive passes a message to the handler for its kind. If answer.Kind is 0, no answer is sent.
 func (p *partition) receive(m *Message) (answer Message) {
 	switch m.Kind {
 	case handoff.Transfer:
@@ -73,17 +73,17 @@ func (p *partition) receive(m *Message) (answer Message) {
 }
 
 // isDueAfter reports whether a received message may have made another one due at once. Copies are
-// frequent, and must not cause a look at all partitions.
+// frequent, and must not cause a scan of all partitions.
 func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:
 		return len(p.siblings) > 0 || p.view.Leaving
-	case handoff.Query: // it changes nothing, and uncertain replicas must not keep waking each other
+	case handoff.Query: // a query changes nothing, and uncertain replicas must not keep waking each other
 		return false
-	case reportsCharged, notOwner: // the next question has its time
+	case reportsCharged, notOwner: // the next request waits for its backoff
 		return false
 	case keepRetired:
 		return false
 	}
-	return true // the partition moves
+	return true // a transfer or a claim is in progress
 }

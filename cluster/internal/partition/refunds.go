@@ -10,7 +10,8 @@ import (
 // may arrive before B's, with more IDs than A can remember, and the refunds would be lost in full
 // buckets. So C holds its refunds back until A, or the next owner, has had time for all charges.
 
-// refundHoldPeriod is the time after an owner's silence in which all replicas report their charges.
+// refundHoldPeriod is how long refunds are held after an owner's silence ends, so that all replicas
+// can report their charges first.
 const refundHoldPeriod = time.Second
 
 // heldRefunds are the refunds that wait for one owner.
@@ -19,7 +20,7 @@ type heldRefunds struct {
 	until   clock.Instant
 }
 
-// mustHold reports whether c is a refund for an owner that is silent, or was so just now.
+// mustHold reports whether c is a refund for an owner that is silent, or recently was.
 func (t *Table) mustHold(c PendingCharge) bool {
 	if c.Refund == nil || !c.Refund.HasReceipt {
 		return false
@@ -37,7 +38,7 @@ func (t *Table) hold(c PendingCharge) {
 	t.ledgerSize++
 }
 
-// releaseRefunds moves the refunds that have waited long enough into the notes.
+// releaseRefunds moves the refunds that have waited long enough into the ledgers.
 func (t *Table) releaseRefunds() {
 	for owner, held := range t.held {
 		if t.healthOf(owner).isSilent() {
@@ -55,7 +56,8 @@ func (t *Table) releaseRefunds() {
 	}
 }
 
-// makeRoomFor reports whether the notes have room for c. Held refunds give way to a charge.
+// makeRoomFor reports whether the ledgers have room for c. If c is a charge, it drops held refunds
+// as needed to make room.
 func (t *Table) makeRoomFor(c PendingCharge) bool {
 	isFull := func() bool { return t.ledgerSize+len(t.postponed) >= t.MaxLedgerSize }
 	if c.Refund != nil {

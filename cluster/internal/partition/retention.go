@@ -5,23 +5,23 @@ package partition
 type retention uint8
 
 const (
-	released              retention = iota // an owner has all that they contain
-	untilConfirmed                         // no owner is known to have it
-	untilSafe                              // the owner has it, but may have no standby or no snapshot of it yet
+	released              retention = iota // no need to keep the buckets: an owner has their charges
+	untilConfirmed                         // no owner is known to have the charges
+	untilSafe                              // the owner has the charges, but perhaps no standby or snapshot
 	untilConfirmedAndSafe                  // both; this replica was the owner, or its storage has the only snapshot
 )
 
-// retentionEvent is what changes a retention, besides partition.release.
+// retentionEvent is an input to the state machine in retention.after.
 type retentionEvent uint8
 
 const (
 	ownershipEnded retentionEvent = iota
 	ownerMayLack                  // the view has changed, or the owner lacks a sibling
 	needsSafety                   // this replica leaves, or wants to delete a snapshot
-	ownerHasAll                   // whether the partition is safe is up to the caller
+	ownerHasAll                   // the owner confirmed all charges; the caller checks safety
 )
 
-// after returns the next retention.
+// after returns the retention that follows r on event e.
 func (r retention) after(e retentionEvent) retention {
 	const confirm, safe, both = untilConfirmed, untilSafe, untilConfirmedAndSafe
 	return [...][4]retention{
@@ -39,7 +39,7 @@ func (r retention) awaitsConfirmation() bool {
 
 func (r retention) awaitsSafety() bool { return r == untilSafe || r == untilConfirmedAndSafe }
 
-// release ends the retention. Obsolete buckets that are still there count as stale again.
+// release ends the retention. Obsolete buckets that weren't retired become stale again.
 func (p *partition) release() {
 	p.retention = released
 	if p.freshness == obsolete {

@@ -24,7 +24,8 @@ import (
 // ErrRetiredCopy is the reason for a loss if a claim has found only a retired copy.
 var ErrRetiredCopy = errors.New("only a former holder had a copy")
 
-// retire is discard for buckets that an owner and its standby have.
+// retire discards the buckets and, if they are complete, keeps them as a retired copy. Call it once
+// an owner and its standby have their charges.
 func (p *partition) retire() {
 	c := p.retiringCopy()
 	p.discard()
@@ -62,7 +63,7 @@ func (p *partition) retiredCopy() *sibling {
 	return &c
 }
 
-// dropRetired must follow when the replica has newer buckets.
+// dropRetired deletes the retired copy. Call it when the replica receives newer buckets.
 func (p *partition) dropRetired() {
 	if p.retired != nil {
 		p.Store.DropRetired(p.number)
@@ -70,7 +71,8 @@ func (p *partition) dropRetired() {
 	}
 }
 
-// offerRetired keeps the latest retired copy for the running claim. c may be nil.
+// offerRetired keeps c if it is the latest retired copy that the running claim has found. c may be
+// nil.
 func (p *partition) offerRetired(c *sibling) {
 	if c == nil {
 		return
@@ -80,8 +82,8 @@ func (p *partition) offerRetired(c *sibling) {
 	}
 }
 
-// OldMember returns a member that stays, and isn't part of the newest release: one that joined
-// before the lifetime of a retired copy began, or else the oldest. The result is 0 if none answers.
+// OldMember returns a member that stays, and isn't part of the newest release: one that joined at
+// least store.RetiredTTL ago, or else the oldest. The result is 0 if none answers.
 func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
 	t.now = now
 	members := t.observe().receivers

@@ -11,8 +11,9 @@ import (
 // A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at
 // any time, and its copies become siblings.
 
-// Save returns the copies of a partition for a snapshot: all for which this replica may be the last
-// holder. buckets are those of the Store that are worth saving. Save doesn't use the Store.
+// Save returns the copies of a partition for a snapshot: every copy of which this replica may be
+// the last holder. buckets are the Store's buckets that are worth saving. Save doesn't use the
+// Store.
 func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
 	add := func(a ancestry, last reports.Numbers, buckets []byte, made clock.Instant) {
@@ -20,9 +21,9 @@ func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.Save
 		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
 	if p.isOwner() && p.standby.replica == 0 {
-		// Copies for a standby usually advance the position. Without one, two snapshots would have
-		// the same position, and a restore could skip the newer as already contained.
-		p.position.seq++ // a snapshot is a copy, and no copies for a standby count the changes
+		// Copies for a standby usually advance the position. Without a standby, two snapshots would
+		// have the same position, and a restore could skip the newer as already contained.
+		p.position.seq++
 	}
 	isResponsible := p.isOwner() || p.retention != released
 	if isResponsible && !p.isBlank() && !p.incomplete {
@@ -36,8 +37,8 @@ func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.Save
 	return saved
 }
 
-// Restore brings a copy that Save has made at the time made to the owner of its partition. name is
-// that of its snapshot.
+// Restore adds a copy from the named snapshot as a sibling, which the partition's owner will merge.
+// made is the time when the copy was made.
 func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant) {
 	t.now = now
 	t.update(&t.partitions[i], func(p *partition) {
@@ -48,8 +49,8 @@ func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant)
 	})
 }
 
-// Needs reports whether a snapshot has a copy that isn't safe at the owner yet, and that no later
-// snapshot contains.
+// NeedsSnapshot reports whether the named snapshot has a copy that isn't safe at the owner yet, and
+// that no later snapshot contains.
 func (t *Table) Needs(name string) bool {
 	for i := range t.partitions {
 		if slices.ContainsFunc(t.partitions[i].siblings, func(s sibling) bool { return s.snapshot == name }) {
@@ -59,8 +60,8 @@ func (t *Table) Needs(name string) bool {
 	return false
 }
 
-// AskOwners asks the other owners until they have saved all buckets that they got from elsewhere.
-// OwnersHaveSaved has the result.
+// AskOwners starts polling the other owners until they have saved all buckets that they acquired or
+// merged. OwnersHaveSaved reports the result.
 func (t *Table) AskOwners(now clock.Instant) {
 	for i := range t.partitions {
 		if p := &t.partitions[i]; !p.isOwner() {
@@ -70,8 +71,8 @@ func (t *Table) AskOwners(now clock.Instant) {
 	}
 }
 
-// OwnersHaveSaved reports whether all owners have saved what they got from elsewhere: this replica
-// by now, and the others since AskOwners. Each may have a storage of its own.
+// OwnersHaveSaved reports whether all owners have saved the buckets that they acquired or merged.
+// Other owners must have confirmed this since AskOwners, because each may have its own storage.
 func (t *Table) OwnersHaveSaved() bool {
 	for i := range t.partitions {
 		p := &t.partitions[i]

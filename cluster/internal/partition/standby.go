@@ -14,15 +14,16 @@ import (
 // The owner departs from that plan only if the planned standby is full or hasn't answered for a
 // second, or if the ring names another owner. Askers follow the plan (routes.go).
 
-// The whole copy for a new standby waits while its outbox has more than busyOutbox bytes, if the
-// partition still has a working standby, and otherwise more than congestedOutbox.
+// The whole copy for a new standby waits while that standby's outbox holds too many bytes. The
+// threshold is busyOutboxBytes if the partition still has a working standby, and
+// congestedOutboxBytes otherwise.
 const busyOutbox, congestedOutbox = 64 << 10, 256 << 10
 
 // standby is the receiver of the copies of an owned partition.
 type standby struct {
 	replica   replica.Incarnation // 0 until a whole copy is on its way
 	since     clock.Instant       // the time since which no replica has a whole copy, or 0
-	isPlanned bool                // the present view plans this standby, so only its silence can change it
+	isPlanned bool                // the current view names this standby, so it stays while it answers
 	retryAt   clock.Instant       // the earliest time of the next whole copy; see postponeCopies
 }
 
@@ -31,8 +32,8 @@ func (s standby) hasCopyIn(v *replica.View) bool {
 	return s.since == 0 && slices.Contains(v.Members, s.replica)
 }
 
-// LackStandbys returns the owned partitions that may need another standby. Call ChooseStandby for
-// each.
+// PartitionsNeedingStandby returns the owned partitions that may need another standby. Call
+// ChooseStandby for each.
 func (t *Table) LackStandbys(now clock.Instant) (partitions []int) {
 	t.now = now
 	health := t.observe().health
@@ -45,8 +46,8 @@ func (t *Table) LackStandbys(now clock.Instant) (partitions []int) {
 	return partitions
 }
 
-// ChooseStandby puts a whole copy into an outbox if an owned partition needs a new standby, which
-// can take long. It reports whether that has to wait.
+// ChooseStandby queues a whole copy if an owned partition needs a new standby. Making the copy can
+// be slow. It returns true if the caller should try again later.
 func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	t.now = now
 	p := &t.partitions[i]
@@ -70,7 +71,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	}
 	isNew := to != 0 && p.standby.replica == 0
 	// This also waits for a running call to the new standby. That call may carry an older message
-	// about this partition, and copied would take its end for the arrival of the whole copy.
+	// about this partition, and copyDelivered would take its end for the arrival of the whole copy.
 	if isNew && t.outboxes[to].isCongested(congestedOutbox) {
 		return true
 	}
@@ -85,7 +86,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	return to == 0 && t.mayGetStandby()
 }
 
-// mayGetStandby reports whether some member takes no copies now, but may do so later.
+// mayGetStandby reports whether some member accepts no copies now, but may do so later.
 func (t *Table) mayGetStandby() bool {
 	return slices.ContainsFunc(t.view.Members, func(m replica.Incarnation) bool { return !t.healthOf(m).takesCopies() })
 }
@@ -110,8 +111,8 @@ func (p *partition) isFitStandby(m replica.Incarnation) bool {
 	return answers && stays && !p.refusals.hasRefused(m, p.now)
 }
 
-// loseStandby makes ChooseStandby send a whole copy later. The last standby may lack all changes in
-// its outbox.
+// loseStandby forgets the standby, so that ChooseStandby sends a whole copy later. The copy lag
+// starts at the oldest change in the outbox, which the standby may never have received.
 func (p *partition) loseStandby() {
 	since := p.standby.since
 	if box := p.outboxes[p.standby.replica]; box != nil {
@@ -120,8 +121,8 @@ func (p *partition) loseStandby() {
 	p.standby = standby{since: cmp.Or(since, p.now)}
 }
 
-// postponeCopies gives up a standby that has refused a copy, because there are two owners. Their
-// merge ends the wait, and so does a change of the view.
+// postponeCopies gives up a standby that has refused a copy, because there are two owners. The next
+// copy waits for transferDelay, or until the owners merge or the view changes.
 func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	if p.standby.replica != refuser {
 		return
@@ -131,8 +132,8 @@ func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	p.CopiesDue()
 }
 
-// replaceFullStandby looks for a standby with room. If all members have refused, the last one
-// stays.
+// replaceFullStandby gives up a standby that has no room, so that ChooseStandby picks another. If
+// all members have refused, the last standby stays.
 func (p *partition) replaceFullStandby(full replica.Incarnation) {
 	if p.standby.replica != full || p.refusals.hasRefused(full, p.now) {
 		return
