@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// news is what a replica can hear about another replica.
+// news is what a replica can learn about another replica.
 type news uint8
 
 const (
@@ -22,7 +22,7 @@ func (n news) String() string {
 	return [...]string{"", "is a member", "is leaving", "has departed", "is alive after all"}[n]
 }
 
-// possibleNews returns what i can hear about other now. News reaches each replica separately
+// possibleNews returns what i can learn about other now. News reaches each replica separately
 // and in any order.
 func (m *model) possibleNews(c *cluster, i, other replica.Incarnation) (all [2]news) {
 	r, o := c.at(i), c.at(other)

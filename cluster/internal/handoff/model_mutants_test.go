@@ -74,7 +74,8 @@ func mutants() []mutant {
 			r.viewChanged = func(p *Partition, v *replica.View) {
 				claim := p.claim
 				p.ViewChanged(v)
-				if p.claim = claim; claim != nil {
+				p.claim = claim
+				if claim != nil {
 					p.completeClaim(v)
 				}
 			}

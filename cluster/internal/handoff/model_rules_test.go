@@ -132,7 +132,7 @@ func (m *model) load(r *process) *Partition {
 	return p
 }
 
-// save is the reverse of load. Fields without a meaning in the present state are zero.
+// save is the reverse of load. Fields without a meaning in the current state are zero.
 func (r *process) save(p *Partition) {
 	r.state, r.version, r.sent, r.receiver = p.state, stampOf(p.version), 0, 0
 	r.fence, r.dropped = stampOf(p.fence), stampOf(p.dropped)

@@ -28,8 +28,8 @@ type search struct {
 	*model
 	limit   int
 	hashes  []uint64 // of the clusters, in the order of discovery
-	parents []uint32 // places in hashes
-	index   []uint32 // a hash table of places in hashes, plus 1
+	parents []uint32 // indexes into hashes
+	index   []uint32 // a hash table of indexes into hashes, plus 1
 	level   []cluster
 	next    []cluster
 }
@@ -80,7 +80,7 @@ func (m *model) search(limit, samples int) result {
 	return r
 }
 
-// find notes a cluster that follows from the one with number parent.
+// find records a cluster that follows from the one with number parent.
 func (s *search) find(r *result, c *cluster, parent int) {
 	if r.fault != "" || !r.complete || !s.add(c.hash(), uint32(parent)) {
 		return

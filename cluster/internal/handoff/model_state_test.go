@@ -153,7 +153,7 @@ func (p packet) message() Message {
 		Latest: p.latest.version(), View: uint64(p.view)}
 }
 
-// count returns the number of packets under way.
+// count returns the number of packets in flight.
 func (c *cluster) count() int {
 	n := 0
 	for n < maxFlying && c.flying[n].kind != 0 {

@@ -151,7 +151,7 @@ func (m *model) expandSending(c *cluster, i replica.Incarnation, visit func(step
 	}
 }
 
-// send visits c with p under way, once for each packet that can be lost for p.
+// send visits c with p in flight, once for each packet that can be lost for p.
 func (m *model) send(c *cluster, p packet, s step, visit func(step, *cluster)) {
 	if c.isFlying(p) {
 		return

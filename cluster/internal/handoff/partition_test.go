@@ -122,7 +122,8 @@ func TestReceive(t *testing.T) {
 		{"claim that finds the owner", pair(), claiming(Uncertain), Message{Kind: OwnedHere, Version: at(6, 2)}, None, 0, Nothing},
 		{"unknown kind", pair(), before(Owned), Message{Kind: 99, Version: at(5, 1)}, Owned, 0, Nothing},
 	} {
-		if c.m.From = 1; c.m.To == 0 {
+		c.m.From = 1
+		if c.m.To == 0 {
 			c.m.To = 2
 		}
 		answer, effect := c.before.Receive(c.view, c.m)
@@ -130,7 +131,7 @@ func TestReceive(t *testing.T) {
 			t.Errorf("%s: state %v, answer %d, effect %d; want %v, %d, %d", c.message, c.before.State(), answer.Kind, effect, c.after, c.answer, c.effect)
 		}
 		if answer.Kind != 0 && (answer.From != 2 || answer.To != 1 || answer.Version != c.m.Version) {
-			t.Errorf("%s: answer %+v", c.message, answer)
+			t.Errorf("%s: Receive() = %+v, want an answer from 2 to 1 with version %v", c.message, answer, c.m.Version)
 		}
 	}
 }
@@ -157,7 +158,7 @@ func TestPending(t *testing.T) {
 	} {
 		m, due := c.p.Pending(pair(), c.to, c.assigned)
 		if due != (c.want != 0) || m.Kind != c.want {
-			t.Errorf("%s: message %+v, due %v", c.name, m, due)
+			t.Errorf("%s: Pending() = %+v, %t; want kind %d, %t", c.name, m, due, c.want, c.want != 0)
 		}
 	}
 }

@@ -116,7 +116,7 @@ func TestAnswerAfterAReport(t *testing.T) {
 		var v store.Verdict
 		owner.Answers.Once(id, &r, g.now(), &v, func() bool { return false })
 		if want := (store.Verdict{Allowed: true, Degraded: true, Charged: 20}); v != want {
-			t.Errorf("%+v, want %+v", v, want)
+			t.Errorf("Once(reported request) = %+v, want %+v", v, want)
 		}
 	})
 }
@@ -129,6 +129,6 @@ func TestNotesWithLogsAreBounded(t *testing.T) {
 		o.RecordCharge(&store.Request{Rule: rule, Digest: digestOf(fmt.Sprint(i / 2))}, transport.ID{}, 500, 1)
 	}
 	if bytes := 8 * o.Metrics().Unreported; bytes > memory/7 {
-		t.Errorf("the logs of the notes take %d of %d bytes", bytes, memory)
+		t.Errorf("the ledger's logs take %d of %d bytes, want at most a seventh", bytes, memory)
 	}
 }

@@ -74,12 +74,12 @@ func TestOneChargeForEachRequest(t *testing.T) {
 		}
 		time.Sleep(500 * time.Millisecond)
 		if used := usedOf(owner, "k"); used != 1 {
-			t.Errorf("%d tokens are charged", used)
+			t.Errorf("%d tokens are charged, want 1", used)
 		}
 	})
 }
 
-// An asker has noted a charge, and is the owner meanwhile. The standby reports the same request.
+// An asker has recorded a charge, and is the owner meanwhile. The standby reports the same request.
 func TestOneChargeByANewOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -90,7 +90,7 @@ func TestOneChargeByANewOwner(t *testing.T) {
 			time.Sleep(500 * time.Millisecond)
 		}
 		if used := usedOf(owner, "k"); used != 1 {
-			t.Errorf("%d tokens are charged", used)
+			t.Errorf("%d tokens are charged, want 1", used)
 		}
 	})
 }
@@ -128,7 +128,7 @@ func TestLateReportOfIdleKey(t *testing.T) {
 	})
 }
 
-// A replica notes more charges than its calls can carry. Still every partition gets its turn.
+// A replica records more charges than its calls can carry. Still every partition gets its turn.
 func TestReportsCrowdNothingOut(t *testing.T) {
 	for _, name := range []string{"a report", "a transfer"} {
 		t.Run(name, func(t *testing.T) {
@@ -162,7 +162,7 @@ func TestReportsCrowdNothingOut(t *testing.T) {
 				}
 				for began := time.Now(); !isDone(); time.Sleep(100 * time.Millisecond) {
 					if time.Since(began) > 5*time.Second {
-						t.Fatal("it hasn't arrived")
+						t.Fatalf("%s hasn't arrived after 5s", name)
 					}
 					record(flood...)
 				}
@@ -220,7 +220,7 @@ func TestOtherStandby(t *testing.T) {
 		g.take(owner, twentyPerDay, "k", 5)
 		time.Sleep(time.Second)
 		if next := g.standby("k"); next == standby || next == owner {
-			t.Fatalf("the standby is %s", next.name)
+			t.Fatalf("the standby is %s, want neither the former standby nor the owner", next.name)
 		}
 		g.crash(owner)
 		g.spread()
@@ -252,7 +252,7 @@ func TestStandbyWithFailingCalls(t *testing.T) {
 	})
 }
 
-// A look at all partitions costs as much as hundreds of decisions. Each look asks whether the
+// A scan of all partitions costs as much as hundreds of decisions. Each scan asks whether the
 // members are silent.
 func TestChargesShareALookAtAllPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -265,7 +265,7 @@ func TestChargesShareALookAtAllPartitions(t *testing.T) {
 			time.Sleep(100 * time.Microsecond)
 		}
 		if scans := g.scans.Load() - before; scans > 50 {
-			t.Errorf("%d looks for 1000 decisions in 0.1 s", scans)
+			t.Errorf("%d scans for 1000 decisions in 0.1 s, want at most 50", scans)
 		}
 	})
 }
@@ -364,7 +364,7 @@ func TestOldCopiesAreDropped(t *testing.T) {
 			}
 		}
 		if old > 0 {
-			t.Errorf("%d old copies", old)
+			t.Errorf("%d old copies remain, want 0", old)
 		}
 	})
 }
@@ -384,7 +384,7 @@ func TestLeaveWithBlockedMember(t *testing.T) {
 		start := time.Now()
 		g.leave(g.all[0])
 		if took := time.Since(start); took > partition.SubstituteDelay+time.Second {
-			t.Errorf("leaving takes %v", took)
+			t.Errorf("leaving took %v, want at most %v", took, partition.SubstituteDelay+time.Second)
 		}
 		for _, m := range g.all[1:3] {
 			g.setCut(m, blocked, false)
@@ -392,7 +392,7 @@ func TestLeaveWithBlockedMember(t *testing.T) {
 		g.settle()
 		for i := range 50 {
 			if left := g.left(twentyPerDay, fmt.Sprint(i)); left != 0 {
-				t.Errorf("key %d has %d tokens left", i, left)
+				t.Errorf("key %d has %d tokens left, want 0", i, left)
 			}
 		}
 	})
@@ -436,7 +436,7 @@ func TestAllLeave(t *testing.T) {
 			}
 		}
 		if took := time.Since(start); took > 0 {
-			t.Errorf("leaving takes %v", took)
+			t.Errorf("leaving took %v, want 0", took)
 		}
 	})
 }
@@ -449,7 +449,8 @@ func TestSuspension(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		owner, next := g.owner("k"), g.standby("k")
 		if owner.Suspended(g.now()) || !owner.Suspended(g.now().Add(1300*time.Millisecond)) {
-			t.Error("Suspended is wrong")
+			t.Errorf("Suspended(now), Suspended(now+1.3s) = %t, %t; want false, true",
+				owner.Suspended(g.now()), owner.Suspended(g.now().Add(1300*time.Millisecond)))
 		}
 		next.SetView(viewOf(next)) // the others believe that the owner has crashed
 		time.Sleep(time.Second)
@@ -476,12 +477,12 @@ func TestUncertainReplicasDontWakeEachOther(t *testing.T) {
 		for _, m := range g.all {
 			m.leaving = true
 			v := viewOf(g.all...)
-			v.Leaving, m.leaving = true, false // the others don't hear of it
+			v.Leaving, m.leaving = true, false // the others don't learn of it
 			m.resume()
 			m.SetView(v)
 		}
 		for _, m := range g.all {
-			time.Sleep(moveInterval / 7) // in step, each would be woken while its own calls are under way
+			time.Sleep(moveInterval / 7) // in step, each would be woken while its own calls are in flight
 			m.moves.Send()
 		}
 		before := g.calls.Load()
@@ -514,8 +515,8 @@ func TestChargesBeforeTheFirstView(t *testing.T) {
 	})
 }
 
-// DecideByCopy and RecordCharge are called under a lock of transport.AnswerCache, which this package needs
-// while it has its own lock. So they must not wait for that lock.
+// DecideByCopy and RecordCharge are called under a lock of transport.AnswerCache, which this
+// package needs while it has its own lock. So they must not wait for that lock.
 func TestNoDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)
@@ -533,7 +534,7 @@ func TestNoDeadlock(t *testing.T) {
 	})
 }
 
-// Notes have a bound.
+// The ledgers are bounded.
 func TestNotesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := New(Config{Store: store.New(store.Config{MaxBytes: 1 << 20}), Answers: new(transport.AnswerCache), Now: func() clock.Instant { return 1 }})
@@ -541,7 +542,7 @@ func TestNotesAreBounded(t *testing.T) {
 			o.RecordCharge(&store.Request{Rule: twentyPerDay, Digest: digestOf(fmt.Sprint(i))}, transport.ID{}, 1, 1)
 		}
 		if m := o.Metrics(); m.Unreported != 1024 || m.Forgiven != 976 {
-			t.Errorf("%d notes, %d tokens forgiven", m.Unreported, m.Forgiven)
+			t.Errorf("Metrics() = %d unreported, %d forgiven; want 1024, 976", m.Unreported, m.Forgiven)
 		}
 	})
 }
@@ -554,7 +555,7 @@ func TestIdle(t *testing.T) {
 		calls := g.calls.Load()
 		time.Sleep(time.Hour)
 		if n := g.calls.Load() - calls; n != 0 {
-			t.Errorf("%d calls in an hour", n)
+			t.Errorf("%d calls in an hour, want 0", n)
 		}
 	})
 }
@@ -572,7 +573,7 @@ func TestStandalone(t *testing.T) {
 		t.Error("a standalone replica is suspended")
 	}
 	if p := o.Partitions()[0]; p != (Partition{State: "owned", Owner: 1, Assigned: 1}) {
-		t.Errorf("%+v", p)
+		t.Errorf("Partitions()[0] = %+v, want owned by and assigned to replica 1", p)
 	}
 	if _, err := o.HandleCall(t.Context(), 2, 0, nil); err == nil {
 		t.Error("an unknown call is answered")

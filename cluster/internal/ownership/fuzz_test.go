@@ -38,7 +38,7 @@ func beforeFirstView(t *testing.T) *Ownership {
 	}
 	_, err := o.receiveBatch(2, pb.Append(nil, &pb.Batch{To: 1, Messages: []*pb.PartitionMessage{transfer}}))
 	if got := o.table.Status(0).Role; err != nil || got != partition.Owner {
-		t.Fatalf("after a transfer, the role is %v, and the error %v", got, err)
+		t.Fatalf("after a transfer, the role is %v, and the error %v; want owner and no error", got, err)
 	}
 	return o
 }
@@ -104,7 +104,7 @@ func checkAfter(t *testing.T, o *Ownership, batch []byte) {
 	_ = o.Restore("snapshot", batch, batch, 1)
 	answers, _ := o.receiveBatch(2, batch)
 	if _, err := partition.DecodeBatch(answers, 1, 2, fuzzTime); err != nil && len(answers) > 0 {
-		t.Errorf("answers %x: %v", answers, err)
+		t.Errorf("DecodeBatch(answers %x) = %v, want no error", answers, err)
 	}
 	for i := range uint64(4) {
 		var v store.Verdict
@@ -113,7 +113,7 @@ func checkAfter(t *testing.T, o *Ownership, batch []byte) {
 			o.Store.DecideCopy(r, fuzzTime, &v)
 		}
 		if v.Remaining < 0 || v.Remaining > 100 || v.Allowed != (v.RetryAfter == 0) {
-			t.Errorf("partition %d: %+v", i, v)
+			t.Errorf("Decide(partition %d) = %+v, want 0 to 100 remaining, and RetryAfter exactly if denied", i, v)
 		}
 	}
 }

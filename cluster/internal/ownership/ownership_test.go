@@ -69,7 +69,7 @@ func TestFullBucketsStayFull(t *testing.T) {
 				g.settle()
 				for i := range 100 {
 					if got := g.left(rule, fmt.Sprint(i)); got != 10000 {
-						t.Errorf("key %d: %d tokens left", i, got)
+						t.Errorf("key %d: %d tokens left, want 10000", i, got)
 					}
 				}
 			})
@@ -106,8 +106,8 @@ func TestBusyCluster(t *testing.T) {
 	}
 }
 
-// One member hears of a newcomer a round of gossip later than the other. Until then it couldn't ask
-// the newcomer.
+// One member learns of a newcomer a round of gossip later than the other. Until then it couldn't
+// ask the newcomer.
 func TestTransferWaitsForGossip(t *testing.T) {
 	const gossipInterval = 200 * time.Millisecond
 	for name, isLeaving := range map[string]bool{"the owner stays": false, "the owner leaves": true} {
@@ -217,7 +217,8 @@ func TestRedirect(t *testing.T) {
 	assigned := slices.Repeat([]replica.Incarnation{2}, ring.Partitions)
 	o.SetView(replica.View{Members: []replica.Incarnation{1, 2, 3}, Assigned: assigned, Standby: func(int) replica.Incarnation { return 0 }})
 	for named, want := range map[replica.Incarnation]replica.Incarnation{0: 2, 1: 2, 2: 2, 3: 3, 4: 2} {
-		if o.Redirect(0, named); o.Owner(0) != want {
+		o.Redirect(0, named)
+		if o.Owner(0) != want {
 			t.Errorf("after an answer with owner %d: owner %d, want %d", named, o.Owner(0), want)
 		}
 	}

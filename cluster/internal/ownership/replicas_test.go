@@ -120,7 +120,7 @@ func (g *group) leave(m *member) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // as in Close
 	defer cancel()
 	if err := m.HandOver(ctx); err != nil {
-		g.t.Errorf("%s: %v", m.name, err)
+		g.t.Errorf("%s: HandOver() = %v, want nil", m.name, err)
 	}
 	g.crash(m)
 	g.spread()
@@ -261,7 +261,7 @@ func (g *group) settle() {
 			return
 		}
 	}
-	g.t.Fatal(g.unsettled())
+	g.t.Fatalf("the cluster didn't settle: %v", g.unsettled())
 }
 
 func (g *group) unsettled() (problem string) {

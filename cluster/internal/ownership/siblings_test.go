@@ -30,7 +30,7 @@ func (g *group) checkExhausted() {
 	time.Sleep(time.Second)
 	for i := range manyKeys {
 		if left := g.left(twentyPerDay, fmt.Sprint(i)); left != 0 {
-			g.t.Errorf("key %d has %d tokens left", i, left)
+			g.t.Errorf("key %d has %d tokens left, want 0", i, left)
 		}
 	}
 }
@@ -54,7 +54,8 @@ func TestBlankBucketsOverwriteNothing(t *testing.T) {
 	})
 }
 
-// A copy has only the penalty of a key. The standby must not charge its note to the limit again.
+// A copy has only the penalty of a key. The standby must not charge its ledger entry to the limit
+// again.
 func TestNotesAreChargedOnlyToOverwrittenBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)

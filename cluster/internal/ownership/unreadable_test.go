@@ -338,7 +338,7 @@ func (x *trial) checkRest() {
 	before := x.calls.Load()
 	time.Sleep(5 * time.Second)
 	if calls := x.calls.Load() - before; calls > 0 {
-		x.t.Errorf("%d calls at rest", calls)
+		x.t.Errorf("%d calls at rest, want 0", calls)
 	}
 }
 
@@ -359,7 +359,7 @@ func (x *trial) checkRequests() {
 	if x.inAnswers {
 		for counter, want := range map[uint64]bool{1: true, 2: false, 3: true} {
 			if _, known := owner.Answers.Find(transport.ID{Asker: stranger, Counter: counter}); known != want {
-				x.t.Errorf("answer %d is known: %t", counter, known)
+				x.t.Errorf("Find(answer %d) = %t, want %t", counter, known, want)
 			}
 		}
 	}
@@ -381,9 +381,9 @@ func (x *trial) checkCountAndLog() {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	const mostInMessage = 1 + keysInPartition // a copy and the notes
+	const mostInMessage = 1 + keysInPartition // a copy and the report entries
 	if counted < 1 || counted > int64(x.damaged*mostInMessage) {
-		x.t.Errorf("%d unreadable items in %d damaged messages", counted, x.damaged)
+		x.t.Errorf("%d unreadable items in %d damaged messages, want 1 to %d", counted, x.damaged, x.damaged*mostInMessage)
 	}
 	if lost > 0 && !x.costsPartition {
 		x.t.Errorf("%d partitions are lost", lost)

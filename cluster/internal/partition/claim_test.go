@@ -18,8 +18,9 @@ func TestLateAnswerMakesNoSecondOwner(t *testing.T) {
 		if _, _, err := newcomer.Receive(nil, &late, n.now); err != nil {
 			t.Fatal(err)
 		}
-		if n.play("run 2s"); len(n.owners()) != 1 {
-			t.Errorf("after a late %v there are %d owners", pb.PartitionMessage_Kind(kind), len(n.owners()))
+		n.play("run 2s")
+		if len(n.owners()) != 1 {
+			t.Errorf("after a late %v there are %d owners, want 1", pb.PartitionMessage_Kind(kind), len(n.owners()))
 		}
 	}
 }

@@ -26,7 +26,7 @@ func BenchmarkCopies(b *testing.B) {
 		}
 		calls, _ := t.TakeCopies()
 		if messages, err := DecodeBatch(calls[0].Batch, owner, standby, 0); err != nil || len(messages) != changed {
-			b.Fatal(len(messages), err)
+			b.Fatalf("DecodeBatch() = %d messages, %v; want %d messages", len(messages), err, changed)
 		}
 		t.CopiesEnded(calls[0], false, 0)
 	}
@@ -44,6 +44,6 @@ func TestOutboxIsBounded(t *testing.T) {
 		}
 	}
 	if size := len(table.outboxes[standby].batch); size > maxOutbox+2*len(changes) || table.HasStandby(0) {
-		t.Errorf("%d bytes wait", size)
+		t.Errorf("outbox holds %d bytes, HasStandby(0) = %t; want at most %d, false", size, table.HasStandby(0), maxOutbox+2*len(changes))
 	}
 }

@@ -25,7 +25,7 @@ func TestHistoryForgetsTheOldestTerms(t *testing.T) {
 		{term: term(last - maxTerms - 1), seq: 5}: false,
 	} {
 		if h.contains(q) != want {
-			t.Errorf("%v contains %v: %t", h, q, !want)
+			t.Errorf("%v.contains(%v) = %t, want %t", h, q, !want, want)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (s state) settled() state {
 	return s
 }
 
-// deliverAll delivers all notes of replica i to owner o.
+// deliverAll delivers all ledger entries of replica i to owner o.
 func (s *state) deliverAll(o, i int) {
 	if s.replicas[i].role != other || !rules.reports {
 		return

@@ -94,8 +94,8 @@ func (s state) next(visit visit) {
 	}
 }
 
-// ask sends an operation to the owner: the next operation, or one that the present owner
-// hasn't got.
+// ask sends an operation to the owner: the next operation, or one that the current owner hasn't
+// got.
 func (s state) ask(visit visit, x int) {
 	switch {
 	case s.waits(x):
@@ -140,7 +140,7 @@ func (s state) giveUp(visit visit, x int) {
 	}
 }
 
-// answerYes ends an operation. noted is the replica that admitted it without the owner, or -1.
+// answerYes ends an operation. recorded is the replica that admitted it without the owner, or -1.
 func (s *state) answerYes(x, recorded int) {
 	s.phase[x] = answeredYes
 	if x == 0 {

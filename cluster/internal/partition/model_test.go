@@ -133,7 +133,7 @@ func TestEveryRuleIsNecessary(t *testing.T) {
 					return
 				}
 			}
-			t.Fatal("no fault")
+			t.Fatal("search() found no fault in any scenario, want one")
 		})
 	}
 }

@@ -247,7 +247,7 @@ func (s *randomScript) leave(m *member) {
 	}
 }
 
-// exitLeavers ends the leavers that have handed everything over. As in Close, the others hear of
+// exitLeavers ends the leavers that have handed everything over. As in Close, the others learn of
 // the leave first.
 func (s *randomScript) exitLeavers() {
 	isDone := func(m *member) bool {
@@ -270,7 +270,7 @@ func (s *randomScript) exit(m *member) {
 	s.ring = slices.DeleteFunc(s.ring, func(other *member) bool { return other == m })
 }
 
-// tell gives replicas the present view of their side.
+// tell gives replicas the current view of their side.
 func (s *randomScript) tell(replicas ...*member) {
 	for _, isApart := range []bool{false, true} {
 		if at := s.onSide(isApart, replicas); at != "" {
