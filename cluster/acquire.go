@@ -39,7 +39,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 		a = answer{result: decided, path: r.pathIfOff()}
 	case !isBlocked:
 		a, release = n.acquire(ctx, &r, limit)
-		r.resolved = n.resolve(s) // a job may run for long, so the latest mode counts
+		r.resolved = n.resolve(s) // the mode may have changed while we waited for the owner
 	}
 	if a.result == abandoned {
 		return release, d, ctx.Err()
@@ -64,15 +64,15 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 	case isAnswered:
 		return a, release
 	case ctx.Err() != nil:
-		// The caller gave up before the owner's time was over. If the failure policy decided now, a
-		// client could bypass the owner by choosing a short deadline.
+		// The caller gave up before the request to the owner timed out. If the failure policy
+		// decided now, a client could bypass the owner by choosing a short deadline.
 		return answer{result: abandoned}, release
 	}
 	return n.acquireByPolicy(r, limit)
 }
 
-// slotsOwner returns the replica to ask about slots. While the owner can't be reached, that is the
-// standby, which is the first to know of a takeover.
+// slotsOwner returns the replica to ask about a partition's slots. While the owner is unreachable,
+// it returns the standby, which is the first to learn of a takeover.
 func (n *Node) slotsOwner(partition int) replica.Incarnation {
 	owner := n.ownership.Owner(partition)
 	if n.member(owner).Reachable() {
@@ -91,7 +91,7 @@ func (n *Node) pathOfSlots(d store.Digest) bucket.Path {
 	return bucket.PathForwarded
 }
 
-// acquireByPolicy decides without the owner of the key.
+// acquireByPolicy grants or denies a slot by the rule's failure policy, without asking the owner.
 func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func()) {
 	share := max(1, limit/int64(n.replicas()))
 	switch policy := r.rule.FailurePolicy(); {
@@ -132,7 +132,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 		if err != nil || d.Allowed {
 			return release, d, err
 		}
-		// The mode has become Enforce meanwhile, so the caller waits after all.
+		// The mode changed to Enforce during Acquire, so the caller must wait after all.
 	}
 	switch {
 	case !isConcurrent(rule):
@@ -157,7 +157,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	path, outcome := n.pathOfSlots(s.digest), Allowed
 	d.Path = path
 	if err != nil {
-		outcome, d.Allowed = Denied, false // also if the mode has changed at the last moment
+		outcome, d.Allowed = Denied, false // even if the rule has just stopped being enforced
 	}
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
@@ -166,7 +166,8 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	return release, d, err
 }
 
-// runningLimit returns the present limit for a key, or math.MaxInt64 in the modes Shadow and Off.
+// concurrencyLimit returns the current number of slots for a key: 0 if an override blocks the key,
+// and math.MaxInt64 in Shadow and Off modes.
 func (n *Node) runningLimit(s subject) int64 {
 	r := n.resolve(s)
 	switch {

@@ -15,37 +15,37 @@ import (
 // Loops that end with n.ctx:
 //
 //	"sweeping buckets"          frees the memory of full buckets
-//	"sweeping local shares"     the same for the policy LocalShare
-//	"renewing slots"            tells the owners which requests still run
-//	"keeping recent totals"     notes the totals for Status.Recent once a minute
-//	"saving snapshots"          saves changes, and once more after the end of n.ctx
+//	"sweeping local shares"     does the same for the buckets of the LocalShare policy
+//	"renewing slots"            tells the owners which requests are still running
+//	"keeping recent totals"     records the totals for Status.Recent once a minute
+//	"saving snapshots"          saves changes, and once more after n.ctx ends
 //	"maintaining snapshots"     loads late snapshots, and deletes obsolete ones
 //	"watching the certificate"  warns before the certificate in Config.TLS expires
-//	"watching the zones"        warns if they are very unequal
+//	"watching the zones"        warns if the zones differ greatly in size
 //	"looking for the cluster"   passes the first view to package ownership, and ends
-//	"keeping overrides"         ends overrides in time, and finds the members that lack changes
-//	"timing reports of slack"   collects the tokens that were admitted by slack into batches
-//	"moving partitions"         transfers and claims partitions, and sends reports; it starts the next three
+//	"keeping overrides"         expires overrides, and finds the members that lack changes
+//	"timing reports of slack"   batches the tokens that were admitted by slack
+//	"moving partitions"         transfers and claims partitions, and sends reports;
+//	                            starts the next three loops
 //	"copying to standbys"       sends changed buckets ten times a second
 //	"collecting charges"        wakes "moving partitions" once for many degraded charges
-//	"watching the clock"        notices that the process was paused
+//	"watching the clock"        detects that the process was paused
 //
-// After the end of n.ctx, "closing the connections" calls Membership.Close, which stops these
-// loops:
+// When n.ctx ends, "closing the connections" calls Membership.Close, which stops these loops:
 //
-//	"receiving gossip"          opens datagrams for memberlist
-//	"taking requests of peers"  the gRPC server
-//	"following gossip"          makes the next roster and view after a change of the members
+//	"receiving gossip"          decrypts datagrams for memberlist
+//	"taking requests of peers"  runs the gRPC server
+//	"following gossip"          builds a new roster and view when the members change
 //	"discovery"                 joins seeds and lost members
 //	"calling the roll"          finds crashed members while vanished workers slow gossip down
 //	"connection to a peer"      one for each member: connects, and reads answers
-//	"timeouts of a peer"        one for each member: ends late requests, and notices silence
+//	"timeouts of a peer"        one for each member: times out requests, and detects silence
 //
 // Tasks that end by themselves, and at the latest when the node stops:
 //
 //	package cluster     "repeating a report", "leaving the cluster"
-//	package ownership   "calling about partitions", "copying to a standby", "logging lost partitions",
-//	                    "logging unreadable items", "repeating drops"
+//	package ownership   "calling about partitions", "copying to a standby",
+//	                    "logging lost partitions", "logging unreadable items", "repeating drops"
 //	package overrides   "sending overrides"
 //	package slack       "reporting slack"
 //	package slots       "slots"
@@ -86,11 +86,12 @@ func (n *Node) startLoops() {
 
 // background runs f in a goroutine that Close waits for. A panic in f stops the node; see panic.go.
 //
-// Once the node has stopped, background drops f, so that no caller can keep Close waiting. Whoever
-// waits for f must use tryBackground.
+// Once the node has stopped, background doesn't run f, so that no caller can keep Close waiting. A
+// caller that waits for f must use tryBackground instead.
 func (n *Node) background(name string, f func()) { n.tryBackground(name, f) }
 
-// tryBackground is background, and reports whether f runs.
+// tryBackground runs f in a goroutine that Close waits for. If the node has stopped, it returns
+// false without running f.
 func (n *Node) tryBackground(name string, f func()) bool {
 	if !n.life.admit() {
 		return false
@@ -99,15 +100,15 @@ func (n *Node) tryBackground(name string, f func()) bool {
 	return true
 }
 
-// alwaysBackground is background in every phase. It is for the connections, which need goroutines
-// to close, and wait for all that they have asked for. No caller of the node can start such a
-// goroutine.
+// alwaysBackground runs f in a goroutine that Close waits for, even if the node has stopped. It is
+// only for the connections, which need goroutines to shut down and wait for each one that they
+// start. The node's callers can't start such a goroutine, so they can't delay Close.
 func (n *Node) alwaysBackground(name string, f func()) {
 	n.life.add()
 	go n.runCounted(name, f)
 }
 
-// runCounted is the body of a goroutine that n.life has counted.
+// runTask runs f, recovers from a panic, and unregisters the goroutine from n.life.
 func (n *Node) runCounted(name string, f func()) {
 	defer n.life.done()
 	defer n.recoverBackground(name)

@@ -9,7 +9,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// maxBlock is the longest block.
 const maxBlock = 366 * 24 * time.Hour
 
 // Block denies every request for key while the rule is enforced, on all replicas, for up to a year.

@@ -7,9 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
-// maxWarningPeriod is how long before the end of a certificate the log has a warning. A certificate with
-// a short life gets the warning when a quarter of its life is left: automatic renewals come
-// earlier.
+// maxWarningPeriod is how long before a certificate expires the warnings begin. For a short-lived
+// certificate they begin when a quarter of its lifetime is left, so that automatic renewal comes
+// first.
 const maxWarningPeriod = 14 * 24 * time.Hour
 
 // watchCertificate warns before the user's certificate expires.
@@ -28,6 +28,6 @@ func (n *Node) watchCertificate() {
 		if pause <= 0 {
 			pause = max(warn/4, time.Minute)
 		}
-		idle.Sleep(n.ctx, min(pause, time.Hour)) // the next certificate may have a shorter life
+		idle.Sleep(n.ctx, min(pause, time.Hour)) // a renewed certificate may expire sooner
 	}
 }

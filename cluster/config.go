@@ -164,7 +164,7 @@ const (
 	minRequestTimeout        = 5 * time.Millisecond
 	maxRequestTimeout        = 10 * time.Second
 	maxNameBytes             = 64
-	maxClusterBytes          = 255 // enough for a namespace and a name of Kubernetes
+	maxClusterBytes          = 255 // enough for a Kubernetes namespace/name
 	maxZoneBytes             = 253 // enough for the name of a Kubernetes node
 	maxTopKeys               = 100
 )
@@ -202,7 +202,7 @@ func (c Config) withDefaults() Config {
 	if c.Cluster == "" && c.isLocal() {
 		c.Cluster = defaultCluster
 	}
-	// An environment variable that isn't set gives an empty secret.
+	// Treat empty secrets as nil, since they come from unset environment variables.
 	for _, secret := range []*[]byte{&c.Secret, &c.DigestKey} {
 		if len(*secret) == 0 {
 			*secret = nil
@@ -232,8 +232,9 @@ func (f *fieldErrors) add(field, format string, args ...any) {
 	*f = append(*f, fieldError{field, fmt.Sprintf(format, args...)})
 }
 
-// validate reports all errors, each with its field and a remedy. The defaults are in place.
-// ConfigFromEnv reports only those of validateValues, so the other remedies name their variables.
+// validate returns all errors, each with its field and a remedy. Call withDefaults first.
+// ConfigFromEnv adds variable names only to the errors of validateValues, so the other messages
+// must name their environment variables themselves.
 func (c Config) validate() error {
 	var f fieldErrors
 	c.validateValues(&f)
@@ -250,7 +251,7 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// validateValues reports the errors that no other field could remedy.
+// validateValues reports values that are invalid no matter which other fields are set later.
 func (c Config) validateValues(f *fieldErrors) {
 	if len(c.Name) > maxNameBytes || !printable(c.Name) || strings.Contains(c.Name, " ") {
 		f.add("Name", "%q must be printable ASCII without spaces, at most %d bytes", c.Name, maxNameBytes)
@@ -321,7 +322,7 @@ func (c Config) validateSecrets(f *fieldErrors) {
 // isStandalone reports whether the replica has no port, and so stays a cluster of one.
 func (c Config) isStandalone() bool { return c.Bind == "" }
 
-// validateStandalone reports fields without a meaning for a standalone replica.
+// validateStandalone reports fields that must not be set on a standalone replica.
 func (c Config) validateStandalone(f *fieldErrors) {
 	const joins, protects = "a standalone replica can't join a cluster", "protects connections between replicas, and a standalone replica has none"
 	forbid := func(field string, isSet bool, reason string) {
@@ -345,6 +346,6 @@ func printable(s string) bool {
 // connectTime estimates how long a new connection takes. A RequestTimeout above the default is a
 // sign of distant replicas, and the handshakes take three round trips.
 func (c Config) connectTime() time.Duration {
-	const longest = time.Second // a newcomer gets ready so much later
+	const longest = time.Second // capped, because it delays a new replica's readiness
 	return min(max(0, 2*(c.RequestTimeout-defaultRequestTimeout)), longest)
 }

@@ -43,14 +43,14 @@ func isAmbiguous(address string) bool {
 	return err == nil
 }
 
-// bracketed puts brackets around all that precedes the last colon.
+// bracketed encloses everything before the last colon in brackets.
 func bracketed(address string) string {
 	colon := max(0, strings.LastIndex(address, ":"))
 	return "[" + address[:colon] + "]" + address[colon:]
 }
 
-// discoverSafely returns Discover with ports for its addresses, and with an error in place of a
-// panic.
+// discoverSafely wraps Discover to add missing ports to its addresses, and to turn a panic into an
+// error.
 func (c Config) discoverSafely() func(context.Context) ([]string, error) {
 	return func(ctx context.Context) (addresses []string, err error) {
 		defer func() {
@@ -60,7 +60,7 @@ func (c Config) discoverSafely() func(context.Context) ([]string, error) {
 		}()
 		found, err := c.Discover(ctx)
 		for _, address := range found {
-			if isAmbiguous(address) { // nobody can correct it now, and a wrong seed does no harm
+			if isAmbiguous(address) { // try both readings, since a wrong seed is harmless
 				addresses = append(addresses, bracketed(address), c.withPort("["+address+"]"))
 			} else {
 				addresses = append(addresses, c.withPort(address))
@@ -85,7 +85,8 @@ func (c Config) validateAddresses(f *fieldErrors) {
 	}
 }
 
-// validateExposure reports what a replica lacks if other hosts can reach it.
+// validateExposure checks that a replica which other hosts can reach has a Cluster, and either a
+// Secret or Insecure.
 func (c Config) validateExposure(f *fieldErrors) {
 	if c.Cluster == "" {
 		f.add("Cluster", "is required because other hosts can reach %s, and two services with one name would share their limits; name the service and its environment in Cluster (SHOAL_CLUSTER), for example \"billing/production\"", c.Bind)

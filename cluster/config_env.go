@@ -79,7 +79,8 @@ func ConfigFromEnv() (Config, error) {
 	return c, nil
 }
 
-// variableOf returns the variable for a field of Config, or for an element such as Seeds[1].
+// variableOf returns the name of the environment variable for a Config field. An index, as in
+// Seeds[1], is ignored.
 func variableOf(field string) string {
 	field, _, _ = strings.Cut(field, "[")
 	return "SHOAL" + strings.ToUpper(regexp.MustCompile(`[A-Z]`).ReplaceAllString(field, "_$0"))
@@ -87,7 +88,7 @@ func variableOf(field string) string {
 
 // environment reads variables, and collects their errors.
 type environment struct {
-	known map[string]bool // the variables that were asked for
+	known map[string]bool // names of the variables read so far
 	errs  []error
 }
 
@@ -100,7 +101,7 @@ func (e *environment) fail(name, text string) {
 	e.errs = append(e.errs, fmt.Errorf("cluster: %s: %s", name, text))
 }
 
-// read sets a field, if its variable is set and well-formed.
+// readVariable parses an environment variable into *field, if it is set. It records errors in e.
 func read[T any](e *environment, name string, field *T, parse func(string) (T, error)) {
 	text := e.get(name)
 	if text == "" {
@@ -129,7 +130,8 @@ func (e *environment) secret(name string) []byte {
 	}
 	contents, err := os.ReadFile(path)
 	if err != nil {
-		// The path stays out of the error, because it may be the secret in the wrong variable.
+		// Leave the path out of the error: the user may have put the secret itself in this
+		// variable.
 		e.errs = append(e.errs, fmt.Errorf("cluster: %s: can't read the file: %w", fileName, errors.Unwrap(err)))
 		return nil
 	}
@@ -144,7 +146,7 @@ func (e *environment) secret(name string) []byte {
 // warnOfUnknown warns of variables that may be misspelled.
 func (e *environment) warnOfUnknown() {
 	// For a Service named shoal or shoal-peers, Kubernetes sets SHOAL_PORT,
-	// SHOAL_PEERS_SERVICE_HOST, SHOAL_PEERS_PORT_7946_TCP_ADDR and their kin.
+	// SHOAL_PEERS_SERVICE_HOST, SHOAL_PEERS_PORT_7946_TCP_ADDR and so on.
 	ofService := regexp.MustCompile(`^SHOAL_PORT=|^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=\w+://)`)
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
@@ -163,7 +165,7 @@ func (e *environment) warnOfUnknown() {
 // nearest returns the known variable that differs least from name, or "" if all differ by more than
 // a typo.
 func (e *environment) nearest(name string) (near string) {
-	least := 3 // two swapped letters are two edits
+	least := 3 // accept up to two edits, which covers two swapped letters
 	for _, known := range slices.Sorted(maps.Keys(e.known)) {
 		if d := editDistance(strings.ToUpper(name), known); d < least {
 			near, least = known, d
@@ -175,7 +177,7 @@ func (e *environment) nearest(name string) (near string) {
 // editDistance returns how many bytes must be inserted, deleted or replaced to turn a into b
 // (Levenshtein).
 func editDistance(a, b string) int {
-	row := make([]int, len(b)+1) // from the part of a that was read to each prefix of b
+	row := make([]int, len(b)+1) // row[j] is the distance between a[:i] and b[:j]
 	for j := range row {
 		row[j] = j
 	}

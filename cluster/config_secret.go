@@ -7,11 +7,12 @@ import (
 
 const (
 	minSecretBytes = 16
-	// minDifferentBytes is low enough for random digits: 1 of 10,000 such secrets has fewer.
+	// minDifferentBytes is the number of distinct bytes that a secret needs. Even among secrets of
+	// random digits, only 1 in 10,000 has fewer.
 	minDifferentBytes = 5
 )
 
-// checkSecret returns an error if strangers can guess a secret.
+// checkSecret returns an error if a secret is too short or easy to guess.
 func checkSecret(secret []byte) error {
 	const remedy = "use at least 16 random bytes, for example from openssl rand -hex 32"
 	if len(secret) < minSecretBytes {
@@ -20,7 +21,7 @@ func checkSecret(secret []byte) error {
 	if regexp.MustCompile(`(?i)(^|[^a-z])(change|replace).?(me|this|with)([^a-z]|$)|^\$(\{\w+\}|\(\w+\)|[a-z_]+)$|openssl rand|^/(run|etc|var|mnt)/`).Match(secret) {
 		return fmt.Errorf("is a placeholder, a command, or the name of a variable or a file; %s", remedy)
 	}
-	// Words of examples and templates, such as changeme, count as no bytes.
+	// Ignore words from examples and templates, such as changeme, when counting distinct bytes.
 	words := regexp.MustCompile(`(?i)change|replace|insert|with|your|this|here|please|super|secret|password|example|placeholder|default|256-bit|me|my`)
 	different := map[byte]bool{}
 	for _, b := range words.ReplaceAll(secret, nil) {
@@ -32,12 +33,12 @@ func checkSecret(secret []byte) error {
 	return nil
 }
 
-// minRun is the length of a run such as 12345678. Fewer than 1 in a million random secrets have
-// such a run.
+// minSequenceLength is the length at which an ascending sequence such as 12345678 makes a secret
+// suspicious. Fewer than 1 in a million random secrets contain one.
 const minRun = 8
 
-// looksTyped reports whether a person may have made a secret up: the secret has a telling word, or
-// a run.
+// looksHandwritten reports whether a secret seems chosen by a person: it contains a word such as
+// "password", or an ascending sequence.
 func looksTyped(secret []byte) bool {
 	for i, run := 1, 1; i < len(secret); i++ {
 		if secret[i] == secret[i-1]+1 {

@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// decision translates the answer to a request into the words of its rule.
+// decisionFor converts the answer to r into the caller's Decision, including its Receipt.
 func (n *Node) decision(r *request, a answer) bucket.Decision {
 	v := a.verdict
 	if !v.Allowed {
@@ -51,7 +51,7 @@ func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 		Allowed: v.Allowed, Reason: bucket.Reason(v.Reason), Remaining: v.Remaining, Degraded: v.Degraded, BySlack: v.BySlack,
 		RetryAfter: v.RetryAfter, ResetAfter: v.ResetAfter, Delay: v.Delay,
 	}
-	if !v.Allowed && v.Reason == store.NotDenied { // slots have no Store to tell the reason
+	if !v.Allowed && v.Reason == store.NotDenied { // verdicts about slots come without a reason
 		d.Reason = bucket.ByLimit
 		if v.Degraded {
 			d.Reason = bucket.ByPolicy
@@ -61,8 +61,8 @@ func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 	return d
 }
 
-// complete adds the Limit to a decision, and applies the mode. The place counts the limits, then
-// the penalties. In the mode Off, complete writes the whole decision.
+// completeDecision sets d.Limit and applies the rule's mode. index refers to the rule's limits
+// followed by its penalties. In Off mode, the whole decision is overwritten.
 func complete(d *bucket.Decision, rule *bucket.Rule, index int) {
 	limits, mode := opaque.Rule(rule).Limits, rule.Mode()
 	switch mode {
@@ -71,7 +71,7 @@ func complete(d *bucket.Decision, rule *bucket.Rule, index int) {
 	case bucket.Off:
 		*d = bucket.Decision{Allowed: true, Remaining: rule.Capacity()}
 	}
-	if mode == bucket.Off || d.BySlack { // no bucket was read
+	if mode == bucket.Off || d.BySlack { // no bucket was read, so show the smallest limit
 		capacity := rule.Capacity()
 		index = slices.IndexFunc(limits, func(l bucket.Limit) bool { return l.Capacity() == capacity })
 	}

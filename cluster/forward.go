@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// result says how asking has ended.
+// result is the outcome of asking one or more replicas to decide a request.
 type result uint8
 
 const (
@@ -22,12 +22,12 @@ const (
 	abandoned // the caller's context ended first
 )
 
-// answer is the result of asking. The other fields are set if the result is decided.
+// answer is a result with its verdict. Unless the result is decided, the other fields are zero.
 type answer struct {
 	result  result
 	verdict store.Verdict
 	path    bucket.Path
-	time    clock.Instant // of the decision
+	time    clock.Instant // when the decision was made
 }
 
 // decidedByOthers returns the answer for a verdict of the owner or of a standby.
@@ -38,37 +38,38 @@ func decidedByOthers(v store.Verdict, now clock.Instant) answer {
 	return answer{decided, v, bucket.PathForwarded, now}
 }
 
-// A forwarder is one request on its way through the cluster. hedge.go decides whom it asks. Only one
-// goroutine at a time may use a question.
+// A forwarder sends one request to other replicas, with hedging and retries. hedge.go decides whom
+// it asks. It is not safe for concurrent use.
 type forwarder struct {
 	node    *Node
 	request store.Request
-	made    clock.Instant // when the age of the request's receipt was right
+	made    clock.Instant // the time at which request.Receipt.Age was measured
 	// id is assigned when the request is first sent. Retries and hedged requests reuse it, so the
 	// owner charges the request once, whoever admits it.
 	id   transport.ID
-	sent int // the number of exchanges
+	sent int // how many times the request was sent
 
-	// The present attempt.
+	// The midpoint and the deadline of the current attempt.
 	half, expiry clock.Instant
-	slowOwner    *transport.Exchange // the owner didn't answer in its time, but still may; or nil
+	slowOwner    *transport.Exchange // the owner's overdue exchange, still pending; or nil
 }
 
 func (n *Node) newForwarder(r store.Request, now clock.Instant) forwarder {
 	return forwarder{node: n, request: r, made: now}
 }
 
-// deadlineMargin is the part of RequestTimeout that is left for the way back to the caller: inaccurate
-// timers and the failure policy.
+// deadlineMargin is the part of RequestTimeout reserved for late timers and for applying the
+// failure policy, so that the caller gets its decision in time.
 const deadlineMargin = 2 * time.Millisecond
 
-// begin begins an attempt.
+// beginAttempt sets the midpoint and the deadline for a new attempt.
 func (f *forwarder) begin(timeout time.Duration) {
 	now, length := f.node.now(), timeout-deadlineMargin
 	f.half, f.expiry = now.Add(length/2), now.Add(length)
 }
 
-// end ends an attempt. A late answer goes to the garbage collector.
+// endAttempt stops waiting for a slow owner. Its pending exchange is left to the garbage collector
+// instead of being reused.
 func (f *forwarder) end() {
 	f.slowOwner = nil
 	f.node.ownership.RecordAlive(f.node.now())
@@ -78,7 +79,7 @@ func (f *forwarder) isFirstHalf() bool { return f.node.now() < f.half }
 
 func (f *forwarder) isExpired() bool { return f.node.now() >= f.expiry }
 
-// untilNextHalf returns the time until the present half of the attempt ends.
+// untilNextHalf returns the time until the current half of the attempt ends.
 func (f *forwarder) untilNextHalf() time.Duration {
 	now := f.node.now()
 	if now < f.half {
@@ -87,8 +88,8 @@ func (f *forwarder) untilNextHalf() time.Duration {
 	return f.expiry.Sub(now)
 }
 
-// requestAt returns the request with the present age of its receipt. With an old age, a refund
-// would free tokens that have come back by themselves.
+// requestAt returns the request with its receipt's age updated to now. With an outdated age, a
+// refund would return tokens that have already refilled.
 func (f *forwarder) requestAt(now clock.Instant) store.Request {
 	r := f.request
 	if r.Receipt.Tokens > 0 {
@@ -97,7 +98,7 @@ func (f *forwarder) requestAt(now clock.Instant) store.Request {
 	return r
 }
 
-// ask asks one replica.
+// ask asks one target to decide the request, in the way that the target's role requires.
 func (f *forwarder) ask(ctx context.Context, t target) answer {
 	isSelf := t.id == f.node.ownership.Self
 	switch {
@@ -126,9 +127,9 @@ func (f *forwarder) mayBeCharged(a answer) bool {
 	return f.request.Op == store.Take && f.request.Tokens > 0 && isRefused && f.sent > 0 && !isOnlyAnswer
 }
 
-// askOwner waits for the owner for half of the time that is left. After that it keeps the exchange
-// as f.slowOwner, so that a late answer can still beat the hedged request. mayStandIn is
-// transport.Exchange.Hedged.
+// askOwner sends the request to the owner, and waits for half of the remaining time. After that it
+// keeps the exchange as f.slowOwner, so that a late answer can still beat the hedged request. If
+// hedged is true, a recipient that isn't the owner may relay the request or decide from its copy.
 func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, mayStandIn bool) answer {
 	ex := f.send(owner, mayStandIn)
 	if ex == nil {
@@ -178,7 +179,7 @@ func (f *forwarder) askStandby(ctx context.Context, standby replica.Incarnation)
 	return f.read(ex)
 }
 
-// awaitSlowOwner gives a slow owner the rest of the time.
+// awaitSlowOwner waits for the owner's overdue answer until the attempt expires.
 func (f *forwarder) awaitSlowOwner(ctx context.Context) answer {
 	ex := f.slowOwner
 	if ex == nil {
@@ -191,13 +192,13 @@ func (f *forwarder) awaitSlowOwner(ctx context.Context) answer {
 	return f.readOwner(ex)
 }
 
-// decideByOwnCopy decides by this replica's buckets, whether it is their standby or has become
-// their owner meanwhile.
+// decideByOwnCopy decides from this replica's buckets, either as their standby or because it became
+// their owner in the meantime.
 func (f *forwarder) decideByOwnCopy(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	return f.node.decideIfOwner(r, now, v) || f.node.ownership.DecideByCopy(r, f.id, now, v)
 }
 
-// askSelf lets this replica decide.
+// askSelf decides the request locally by calling decide, unless the answer is already cached.
 //
 // A asks B, which charges the request, and then hands the partition to A before A has read the
 // answer. A must not charge the request again. B's answer has come with the partition, so Once
@@ -212,8 +213,8 @@ func (f *forwarder) askSelf(decide func(*store.Request, clock.Instant, *store.Ve
 	return decidedByOthers(v, now)
 }
 
-// send sends the request to a replica. The result is nil if the replica can't be reached, is known
-// to be silent, or has no time left.
+// send sends the request to a replica. It returns nil if the replica is unreachable or known to be
+// silent, or if the attempt has expired.
 func (f *forwarder) send(to replica.Incarnation, standby bool) *transport.Exchange {
 	m := f.node.member(to)
 	if m == nil || f.isExpired() {
@@ -230,8 +231,8 @@ func (f *forwarder) send(to replica.Incarnation, standby bool) *transport.Exchan
 	return ex
 }
 
-// readOwner is read for the owner's answer. If the partition has moved, the next round asks its
-// new owner.
+// readOwnerAnswer converts the owner's finished exchange into an answer. If the partition has
+// moved, it records the new owner for the next round.
 func (f *forwarder) readOwner(ex *transport.Exchange) answer {
 	if ex.NotOwner {
 		f.node.ownership.Redirect(f.request.Digest.Partition(), replica.Incarnation(ex.Owner))
@@ -239,7 +240,8 @@ func (f *forwarder) readOwner(ex *transport.Exchange) answer {
 	return f.read(ex)
 }
 
-// read translates an exchange that has ended.
+// readAnswer converts a finished exchange into an answer. It also passes the verdict, if any, to
+// the denial cache and the slack table.
 func (f *forwarder) read(ex *transport.Exchange) answer {
 	switch {
 	case ex.IsDecided():

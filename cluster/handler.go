@@ -48,9 +48,10 @@ func (h handler) Decide(ex *transport.Exchange, now clock.Instant) (relayTo *tra
 	return nil
 }
 
-func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable(err) } // there is no other error
+// SkipUnreadable counts and logs unreadable items. err reports nothing else, so no error remains.
+func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable(err) }
 
-// Call answers a call. The kind says which package knows the payload.
+// Call dispatches a peer's call to the package that handles its kind.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	n := h.node
 	defer n.recordPanicInAnswer()
@@ -63,13 +64,14 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	return n.ownership.HandleCall(ctx, replica.Incarnation(from), kind, payload)
 }
 
-// viewChanged tells package ownership about the latest view. A replica that still looks for its
-// cluster keeps the view back, since ownership begins with the first view.
+// viewChanged passes the latest view to package ownership. It withholds the view while the replica
+// is still searching for its cluster, because the first view makes it claim partitions.
 func (n *Node) viewChanged(*membership.Roster) {
 	// Read Formed before the roster. In the other order, the replica could meet its cluster in
 	// between, pass on the old roster in which it is alone, and claim every partition.
 	isFormed := n.members.Formed()
-	var beforeJoin *membership.Roster // has a table of its own, which takes too long for the lock
+	// Compute the roster without this replica before locking, because building its table is slow.
+	var beforeJoin *membership.Roster
 	if isFormed && !n.ownership.HasView() {
 		beforeJoin, _ = n.members.Roster().WithoutSelf() // nil for the first replica
 	}
@@ -103,8 +105,8 @@ func (n *Node) viewChanged(*membership.Roster) {
 	n.life.advance(joining)
 }
 
-// awaitView waits until the replica has found its cluster or has given up, and then passes the view
-// on. It returns early if ctx ends.
+// awaitView waits until the replica has found its cluster or has given up, and then passes the
+// first view to package ownership. It returns early if ctx ends.
 func (n *Node) awaitView(ctx context.Context) {
 	for !n.members.Formed() {
 		if !idle.Sleep(ctx, readyInterval) {
@@ -114,7 +116,7 @@ func (n *Node) awaitView(ctx context.Context) {
 	n.viewChanged(nil)
 }
 
-// call sends a call to another replica. The timeout grows if either of the two is overloaded.
+// call sends a call to another replica. The timeout grows if either side is overloaded.
 func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error) {
 	m := n.member(to)
 	if m == nil || m.Peer == nil {
@@ -138,13 +140,14 @@ func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]
 	return n.call(n.ctx, to, kind, payload, timeout)
 }
 
-// silentSince returns the time since which a member is silent, or 0. A member whose first
-// connection is still being made isn't silent.
+// silentSince returns when a member went silent, or 0 if it isn't silent. A member whose first
+// connection is still being established isn't silent.
 func (n *Node) silentSince(id replica.Incarnation) clock.Instant { return n.health(id).SilentSince }
 
 func (n *Node) isCutOff(id replica.Incarnation) bool { return n.health(id).IsCutOff }
 
-// health returns the zero Health for this replica, and for an unknown one.
+// health returns the state of the connection to a member. The result is zero for this replica and
+// for unknown replicas.
 func (n *Node) health(id replica.Incarnation) transport.Health {
 	m := n.member(id)
 	if m == nil || m.Peer == nil {

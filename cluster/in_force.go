@@ -28,12 +28,12 @@ func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	return n.resolve(n.subject(rule, key)).rule
 }
 
-// subject is a key under a caller's rule, without its text.
+// subject identifies a key under the rule that the caller passed. It omits the key's text.
 type subject struct {
 	rule      *bucket.Rule
-	digest    store.Digest         // of the key's buckets
-	holder    store.Digest         // of the key whose overrides count; see package spent
-	exception *exception.Exception // or nil
+	digest    store.Digest         // identifies the key's buckets
+	holder    store.Digest         // selects overrides; equals digest except for a spent.Key
+	exception *exception.Exception // the key's exception in the rules file, or nil
 }
 
 func (n *Node) subject(rule *bucket.Rule, key string) subject {
@@ -46,7 +46,7 @@ func (n *Node) subject(rule *bucket.Rule, key string) subject {
 	return s
 }
 
-// account returns what a receipt needs to find its buckets and its rule again.
+// account returns the part of a receipt that identifies the buckets and the rule of s.
 func (n *Node) account(s subject) opaque.Account {
 	return opaque.Account{Issuer: n, Rule: s.rule, Digest: [2]uint64{s.digest.Hi, s.digest.Lo}, Exception: s.exception}
 }
@@ -56,12 +56,12 @@ func subjectOf(a opaque.Account) subject {
 	return subject{a.Rule.(*bucket.Rule), digest, digest, a.Exception.(*exception.Exception)}
 }
 
-// resolved is what holds for a subject.
+// resolved is a subject's effective rule, after overrides and exceptions are applied.
 type resolved struct {
 	rule          *bucket.Rule
-	blockedUntil  int64 // Unix time in nanoseconds; 0 without a block by an override
-	stricterUntil int64 // likewise, the first end of an override that makes the rule stricter
-	isExempt      bool  // the rule is off for this key, and not for all
+	blockedUntil  int64 // when an override's block ends, in Unix nanoseconds; 0 if not blocked
+	stricterUntil int64 // when the first override that tightens the rule ends; same unit, 0 if none
+	isExempt      bool  // the rule is off for this key, but not for keys in general
 }
 
 func (r resolved) pathIfOff() bucket.Path {
@@ -71,7 +71,7 @@ func (r resolved) pathIfOff() bucket.Path {
 	return bucket.PathOff
 }
 
-// blockedFor returns the rest of a block by an override, or 0.
+// blockedFor returns how much longer an override blocks the key, or 0.
 func (n *Node) blockedFor(r resolved) time.Duration {
 	if r.blockedUntil == 0 {
 		return 0
@@ -79,8 +79,9 @@ func (n *Node) blockedFor(r resolved) time.Duration {
 	return max(0, time.Unix(0, r.blockedUntil).Sub(n.clock.Wall()))
 }
 
-// retryAfter shortens the wait of a denied request to the end of an override that may be its cause.
-// A customer whose monthly quota is lowered for ten minutes must not be sent away for a month.
+// capRetryAfter caps the wait of a denied request at the expiry of an override that may have caused
+// the denial. A customer whose monthly quota is lowered for ten minutes must not be sent away for a
+// month.
 func (n *Node) retryAfter(r *request, wait time.Duration) time.Duration {
 	if r.stricterUntil == 0 {
 		return wait
@@ -92,7 +93,7 @@ func (n *Node) retryAfter(r *request, wait time.Duration) time.Duration {
 	return max(n.blockedFor(r.resolved), min(wait, max(time.Millisecond, rest)))
 }
 
-// resolve returns what holds for a subject now.
+// resolve applies the current overrides and the exception of s to its rule.
 func (n *Node) resolve(s subject) resolved {
 	all := n.inForce.Load()
 	if all == nil && s.exception == nil {
@@ -100,7 +101,7 @@ func (n *Node) resolve(s subject) resolved {
 	}
 	r := opaque.Remember(opaque.Rule(s.rule).Memo, all, func() *resolver { return newResolver(s.rule, all) })
 	if len(r.byKey[s.holder]) == 0 {
-		s.holder = store.Digest{} // so that all other keys share one result
+		s.holder = store.Digest{} // keys without overrides share one cached result
 	}
 	if s.holder == (store.Digest{}) && s.exception == nil {
 		return r.usual
@@ -108,11 +109,10 @@ func (n *Node) resolve(s subject) resolved {
 	return r.special(variant{s.holder, s.exception})
 }
 
-// inForce has the overrides in force by the names of their rules, the oldest first. It never
-// changes.
+// inForce maps rule names to their active overrides, oldest first. It is immutable.
 type inForce map[string][]*pb.Override
 
-// overridesChanged receives the overrides in force after each change.
+// overridesChanged publishes a new list of active overrides, and schedules a snapshot.
 func (n *Node) overridesChanged(all []*pb.Override) {
 	next := inForce{}
 	for _, o := range all {
@@ -128,22 +128,22 @@ func (n *Node) overridesChanged(all []*pb.Override) {
 	}
 }
 
-// resolver applies one value of inForce to one rule. It lives in the rule's memo.
+// resolver applies one set of overrides to one rule. It is cached in the rule's Memo.
 type resolver struct {
-	forAllKeys  resolved                        // with the overrides for the name and the plan
-	usual       resolved                        // and with the kill switch
-	byKey       map[store.Digest][]*pb.Override // the weakest first
+	forAllKeys  resolved                        // with the overrides for the rule's name and plan
+	usual       resolved                        // forAllKeys with the kill switch applied
+	byKey       map[store.Digest][]*pb.Override // per-key overrides, lowest precedence first
 	forAllRules []*pb.Override
-	variants    sync.Map // the resolved for each variant that was asked for
+	variants    sync.Map // cache from variant to resolved
 }
 
-// variant stands for the keys that have the same overrides and exceptions.
+// variant is the cache key shared by all keys with the same overrides and exception.
 type variant struct {
-	key       store.Digest // zero without an override
+	key       store.Digest // zero if the key has no override
 	exception *exception.Exception
 }
 
-// newResolver takes nil for no overrides.
+// newResolver returns a resolver for rule. all is nil if there are no overrides.
 func newResolver(rule *bucket.Rule, all *inForce) *resolver {
 	r := &resolver{forAllKeys: resolved{rule: rule}, usual: resolved{rule: rule}}
 	if all == nil {
@@ -172,7 +172,6 @@ func newResolver(rule *bucket.Rule, all *inForce) *resolver {
 	return r
 }
 
-// switched applies the kill switch.
 func (r *resolver) switched(rule *bucket.Rule) *bucket.Rule {
 	for _, o := range r.forAllRules {
 		rule, _ = apply(rule, changeOf(o))
@@ -197,7 +196,7 @@ func (r *resolver) special(v variant) resolved {
 	return result
 }
 
-// with returns what holds under one more override. One that doesn't fit the rule changes nothing.
+// withOverride returns r with o applied. An override that is incompatible with the rule is ignored.
 func (r resolved) with(o *pb.Override) resolved {
 	changed, fits := apply(r.rule, changeOf(o))
 	if !fits {
@@ -224,7 +223,8 @@ func isStricter(changed, former *bucket.Rule) bool {
 	return changed.Mode() == bucket.Enforce && former.Mode() != bucket.Enforce
 }
 
-// apply returns the rule with a change, or the same rule if the change doesn't fit.
+// applyChange returns the changed rule, or the original rule and false if the change is
+// incompatible.
 func apply(rule *bucket.Rule, change bucket.Change) (_ *bucket.Rule, fits bool) {
 	changed, err := rule.Apply(change)
 	if err != nil {
@@ -233,7 +233,7 @@ func apply(rule *bucket.Rule, change bucket.Change) (_ *bucket.Rule, fits bool) 
 	return changed, true
 }
 
-// decodeDigest reverses encodeDigest. Other bytes give a digest that no key has.
+// decodeDigest reverses encodeDigest. Malformed input yields a digest that matches no key.
 func decodeDigest(b []byte) store.Digest {
 	var padded [16]byte
 	copy(padded[:], b)

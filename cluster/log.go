@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	logBurst     = 10          // equal messages that pass at once
-	logInterval  = time.Second // between further equal messages
-	maxKindBytes = 100         // of a message that tell its kind
-	maxLogKinds  = 256         // different messages that are counted separately
+	logBurst     = 10          // identical messages allowed in a burst
+	logInterval  = time.Second // time between identical messages after a burst
+	maxKindBytes = 100         // longest message prefix used to group messages
+	maxLogKinds  = 256         // kinds of messages that are limited separately
 )
 
 // defaultLogger returns a logger that passes warnings and errors to slog.Default.
@@ -35,9 +35,9 @@ func (w warningsOnly) WithGroup(name string) slog.Handler {
 	return warningsOnly{w.Handler.WithGroup(name)}
 }
 
-// throttled returns a logger that limits equal messages, so that a broken peer can't fill the
-// disk. Messages are equal if their level and their text before the first colon are equal. The
-// next message that passes has the number of dropped messages as "suppressed".
+// throttled returns a logger that rate-limits identical messages, so that a broken peer can't fill
+// the disk. Messages count as identical if they have the same level and the same text before the
+// first colon. The next message that passes reports the number dropped as "suppressed".
 func throttled(l *slog.Logger) *slog.Logger {
 	return slog.New(throttle{l.Handler(), &logLimiter{full: map[logKind]*logBucket{}}})
 }
@@ -58,7 +58,8 @@ type logLimiter struct {
 	full map[logKind]*logBucket
 }
 
-// take reports whether a message may pass, and how many equal messages were dropped before.
+// take reports whether a message may be logged, and how many of its kind were dropped since the
+// last one that was.
 func (l *logLimiter) take(kind logKind, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,13 +86,13 @@ func (l *logLimiter) take(kind logKind, now time.Time) (suppressed int, ok bool)
 	return suppressed, true
 }
 
-// throttle is a slog.Handler in front of the user's handler.
+// throttlingHandler is a slog.Handler that rate-limits records before passing them on.
 type throttle struct {
 	slog.Handler
 	limiter *logLimiter
 }
 
-// Enabled calls the user's handler. After a panic of the handler nothing is logged.
+// Enabled calls the user's handler, and returns false if the handler panics.
 func (t throttle) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
 	defer func() { _ = recover() }()
 	return t.Handler.Enabled(ctx, level)
@@ -99,7 +100,7 @@ func (t throttle) Enabled(ctx context.Context, level slog.Level) (enabled bool) 
 
 func (t throttle) Handle(ctx context.Context, r slog.Record) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // the user's code
+		if p := recover(); p != nil { // the user's handler panicked
 			err = fmt.Errorf("cluster: panic in Config.Log: %v", p)
 		}
 	}()

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// The user's log handler may be slow, hang on a full pipe, or call the node. So the node calls only
-// its method Enabled. Records go into a queue, which one goroutine empties.
+// The user's log handler may be slow, hang on a full pipe, or call back into the node. So the node
+// calls only Enabled directly. Records go into a queue, which one goroutine drains.
 
 const (
 	maxQueuedRecords = 256
-	maxLogText       = 4096        // bytes of a message or a value; enough for the stack of a panic
-	flushTimeout     = time.Second // that Close gives the handler for the last records
+	maxLogText       = 4096        // maximum bytes per message or value; fits a stack trace
+	flushTimeout     = time.Second // how long Start and Close wait for the queue to drain
 )
 
-// logQueue has the records that wait for their handlers. Its goroutine runs while there are any.
+// logQueue buffers log records. Its goroutine runs only while there are records to write.
 type logQueue struct {
 	mu      sync.Mutex
 	waiting []queuedRecord
-	dropped int           // since the last record that found room
+	dropped int           // records dropped since the last one was queued
 	emptied chan struct{} // closed when the goroutine ends; nil while none runs
 }
 
@@ -70,7 +70,7 @@ func (q *logQueue) next() (r queuedRecord, ok bool) {
 }
 
 func (r queuedRecord) write() {
-	defer func() { _ = recover() }() // the user's code; there is nowhere else to report it
+	defer func() { _ = recover() }() // a panic in the user's log handler can't be logged
 	_ = r.handler.Handle(context.Background(), r.Record)
 }
 
@@ -88,7 +88,7 @@ func (q *logQueue) flush() {
 	}
 }
 
-// queued is a slog.Handler in front of the user's handler.
+// queueingHandler is a slog.Handler that queues records for the user's handler.
 type queued struct {
 	slog.Handler
 	queue *logQueue
@@ -97,7 +97,7 @@ type queued struct {
 func (h queued) Handle(_ context.Context, r slog.Record) error {
 	short := slog.NewRecord(r.Time, r.Level, shorten(r.Message), r.PC)
 	r.Attrs(func(a slog.Attr) bool {
-		// The text of a slice or an error is made now, because its owner may change it later.
+		// Format slices and errors now, because the caller may modify them later.
 		if v := a.Value.Resolve(); v.Kind() == slog.KindString || v.Kind() == slog.KindAny {
 			a.Value = slog.StringValue(shorten(fmt.Sprint(v.Any())))
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// mustPace reports whether an admitted request has to wait at the gate. A rule that is off or in
-// shadow mode never holds a request back.
+// mustPace reports whether an admitted request must wait at the overload gate; see lag.Gate. Rules
+// in Off or Shadow mode never delay a request.
 func (n *Node) mustPace(charges ...bucket.Charge) bool {
 	return !n.gate.IsOpen() && slices.ContainsFunc(charges, n.isEnforced)
 }
@@ -18,9 +18,9 @@ func (n *Node) isEnforced(c bucket.Charge) bool {
 	return n.InForce(c.Rule, c.Key).Mode() == bucket.Enforce
 }
 
-// pace holds an admitted request back in a starved process, so that its handler doesn't delay the
-// messages between the replicas; see lag.Gate. If ctx ends first, nobody waits for the response any
-// more. Then the charges go back, and the error is that of ctx.
+// pace delays an admitted request in a starved process, so that its handler doesn't hold up the
+// messages between replicas; see lag.Gate. If ctx ends first, the request won't be served, so pace
+// refunds the charges and returns the context's error.
 func (n *Node) pace(ctx context.Context, admitted ...bucket.Decision) error {
 	err := n.gate.Wait(ctx)
 	if err == nil {
@@ -34,7 +34,8 @@ func (n *Node) pace(ctx context.Context, admitted ...bucket.Decision) error {
 	return err
 }
 
-// decideAndPace is decide for a caller that serves the request next.
+// decideAndPace decides a request and, if the process is starved, delays an admitted request before
+// the caller serves it.
 func (n *Node) decideAndPace(ctx context.Context, rule *bucket.Rule, key string, op store.Request) (bucket.Decision, error) {
 	d, err := n.decide(ctx, rule, key, op, wholeCall)
 	if err != nil || !d.Allowed {

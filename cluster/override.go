@@ -24,8 +24,9 @@ const MaxOverride = 90 * bucket.Day
 
 const (
 	maxChangeBytes = 512
-	maxNoteBytes   = 200 // of a note or an author
-	// confirmTimeout bounds the wait for the members after a change, and each call about overrides.
+	maxNoteBytes   = 200 // maximum length of Override.Note and Override.By
+	// confirmTimeout is how long to wait for the members to confirm a change. It is also the
+	// timeout of each call that exchanges overrides.
 	confirmTimeout = 2 * time.Second
 )
 
@@ -173,7 +174,8 @@ func (n *Node) Overrides() (all []OverrideInfo) {
 	return all
 }
 
-// check returns the change of a new override, or all that is wrong with it.
+// check validates a new override and returns its parsed Change. The error lists every invalid
+// field.
 func (o Override) check(now time.Time) (change bucket.Change, err error) {
 	var errs []error
 	require := func(ok bool, format string, args ...any) {
@@ -208,7 +210,8 @@ func checkAuthor(by string) error {
 	return nil
 }
 
-// namedRule returns some rule with a name, or nil if the name is invalid.
+// placeholderRule returns a rule with the given name and an arbitrary limit, or nil if the name is
+// invalid.
 func namedRule(name string) *bucket.Rule {
 	rule, _ := bucket.NewRule(name, []bucket.Limit{{Count: 1, Per: time.Second}})
 	return rule
@@ -231,8 +234,8 @@ func replaces(later, earlier *pb.Override) bool {
 	return hasSameLimits && (later.Block || !earlier.Block) && (next.HasMode || !last.HasMode)
 }
 
-// changeOf returns the change of an override. A text that only a later release can read changes
-// nothing.
+// changeOf parses an override's Change. Text that it can't parse, such as the syntax of a later
+// release, yields an empty change.
 func changeOf(o *pb.Override) bucket.Change {
 	change, _ := bucket.ParseChange(string(o.Change))
 	return change
@@ -258,7 +261,7 @@ func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
 	}
 }
 
-// overridesKind is the kind of the calls about overrides.
+// overridesKind identifies the calls that exchange overrides.
 const overridesKind = uint8(pb.CallKind_CALL_OVERRIDES)
 
 func (n *Node) newOverrides() *overrides.Table {
@@ -271,7 +274,7 @@ func (n *Node) newOverrides() *overrides.Table {
 	})
 }
 
-// mergeOverrides merges the table of another replica or of a snapshot.
+// mergeOverrides merges an encoded table of overrides from another replica or from a snapshot.
 func (n *Node) mergeOverrides(table []byte) ([]byte, error) {
 	merged, err := n.overrides.Merge(table)
 	return merged, n.ownership.SkipUnreadable(err)

@@ -13,7 +13,7 @@ import (
 // three cases:
 //
 //   - A panic while a caller waits: this request is admitted, unless its failure policy is Deny.
-//   - A panic while another replica waits: that replica gets an error. The node goes on, or
+//   - A panic while another replica waits: that replica gets an error. The node keeps running, or
 //     one bad message could stop all replicas.
 //   - A panic in a background goroutine: the state of the node is unknown. So the node closes
 //     its connections like after a crash and hands nothing over. From then on the failure
@@ -24,7 +24,7 @@ func (n *Node) logPanic(where string, value any) {
 	n.config.Log.Error("panic in the limiter", "where", where, "panic", fmt.Sprint(value), "stack", string(debug.Stack()))
 }
 
-// errPanic is the cause of Node.ctx after a panic in the background.
+// errPanic is the cancellation cause of Node.ctx after a panic in a background goroutine.
 var errPanic = errors.New("cluster: panic in the background")
 
 // recoverBackground stops the node after a panic in a background goroutine. It must be deferred.
@@ -35,8 +35,8 @@ func (n *Node) recoverBackground(name string) {
 	}
 }
 
-// recordPanicInAnswer passes a panic on to transport.Server, which ends the stream or the call. It
-// must be deferred.
+// logAndRepanic logs a panic and re-raises it for transport.Server, which then ends the stream or
+// the call. It must be deferred.
 func (n *Node) recordPanicInAnswer() {
 	if p := recover(); p != nil {
 		n.logPanic("answering a replica", p)
@@ -44,8 +44,8 @@ func (n *Node) recordPanicInAnswer() {
 	}
 }
 
-// recoverDecision decides a request during which the node has panicked. It doesn't use the local
-// share, which could panic for the same reason. It must be deferred.
+// recoverDecision recovers from a panic and admits the request, unless the failure policy is Deny.
+// It doesn't use the local share, which could panic for the same reason. It must be deferred.
 func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
 	p := recover()
 	if p == nil {
@@ -59,7 +59,7 @@ func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
 	*d = newDecision(rule, v)
 }
 
-// recoverChange returns an error from a refund or a reset during which the node has panicked.
+// recoverAsError recovers from a panic, logs it, and stores an error in *err. It must be deferred.
 func (n *Node) recoverChange(err *error) {
 	if p := recover(); p != nil {
 		n.logPanic("changing a bucket", p)

@@ -6,35 +6,34 @@ import (
 	"sync/atomic"
 )
 
-// phase is a part of the life of a node. A node goes through the phases in their order. It may skip
-// some, but never goes back. The phases of Close end with their work undone at a shared deadline,
-// if no member answers, or if the replica is replaced.
+// phase is a stage in a node's lifecycle. A node goes through the phases in order. It may skip
+// some, but never goes back. The leaving and reporting phases are cut short if their shared
+// deadline passes, if no member answers, or if the replica is replaced.
 type phase int32
 
 const (
-	// searching: the replica looks for its cluster. It takes calls, but has no view, so it claims
-	// no partition. The phase ends with the first view. A standalone node begins as ready.
+	// searching: the replica is looking for its cluster. It accepts calls, but has no view, so it
+	// claims no partition. The phase ends with the first view. A standalone node begins as ready.
 	searching phase = iota
-	// joining: the replica claims and receives partitions. None may be missing before the next
-	// phase, except those that it declines. ready.go has the conditions, and Node.Ready begins the
-	// next phase when it finds them met.
+	// joining: the replica claims and receives its assigned partitions, until it holds all that it
+	// hasn't declined. Node.Ready checks the conditions, and advances to the next phase.
 	joining
 	// ready: the replica should receive traffic.
 	ready
-	// leaving: Close was called. The replica still decides, but no caller may wait, and slack
-	// admits nothing. Before the next phase, no token of slack is unconfirmed, no partition is
-	// left, and the members know that.
+	// leaving: Close was called. The replica still decides, but Wait and AcquireWait fail, and
+	// slack admits nothing. The phase ends when all tokens admitted by slack are confirmed, all
+	// partitions are handed over, and the members know the new owners.
 	leaving
-	// reporting: the replica settles what it has decided meanwhile.
-	// Before the next phase, no report is left, and the members have heard that the replica is
-	// gone. What the failure policy admits after the last report is never charged.
+	// reporting: the replica reports the degraded charges that it made while leaving. The phase
+	// ends when all reports are delivered, and the members know that the replica is gone. Requests
+	// that the failure policy admits after the last report are never charged.
 	reporting
-	// failed: a ready node has had a panic in the background. It has stopped as in the next phase,
-	// but stays Ready until Close; see panic.go.
+	// failed: a background goroutine of a ready node panicked. The node behaves as in the stopping
+	// phase, but stays Ready until Close; see panic.go.
 	failed
 	// stopping: the failure policy decides every request, and changes fail with bucket.ErrClosed.
-	// Only the connections may still start goroutines, and they and all loops end. No goroutine is
-	// left before the next phase.
+	// All loops and connections shut down, and only the connections may still start goroutines. The
+	// phase ends when the last goroutine exits.
 	stopping
 	// closed: the node has ended, by Close or by a panic.
 	closed
@@ -43,10 +42,10 @@ const (
 // hasStopped reports whether the node has given up its buckets and its cluster.
 func (p phase) hasStopped() bool { return p >= failed }
 
-// lifecycle has the phase of a node, and counts its goroutines. It is safe for concurrent use.
+// lifecycle tracks a node's phase and counts its goroutines. It is safe for concurrent use.
 type lifecycle struct {
-	current atomic.Int32 // a phase; changes under mu
-	// before has a context for each phase, which ends when the node reaches or skips that phase.
+	current atomic.Int32 // the current phase; written under mu
+	// before[p] is canceled when the node reaches or skips phase p.
 	before [closed + 1]context.Context
 	end    [closed + 1]context.CancelCauseFunc
 
@@ -54,7 +53,7 @@ type lifecycle struct {
 	goroutines int
 }
 
-// newLifecycle returns a lifecycle in the first phase. All its contexts have the values of ctx.
+// newLifecycle returns a lifecycle in the searching phase, whose contexts derive from ctx.
 func newLifecycle(ctx context.Context) *lifecycle {
 	l := new(lifecycle)
 	for p := range l.before {
@@ -66,14 +65,14 @@ func newLifecycle(ctx context.Context) *lifecycle {
 
 func (l *lifecycle) phase() phase { return phase(l.current.Load()) }
 
-// advance begins a phase. The result is false if the node is already there, or further.
+// advance moves to the given phase. It returns false if the node is already in or past that phase.
 func (l *lifecycle) advance(next phase) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.enter(next, nil)
 }
 
-// fail stops the node at once. cause becomes the cause of the contexts that end.
+// fail stops the node at once, and cancels the affected contexts with cause.
 func (l *lifecycle) fail(cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +84,8 @@ func (l *lifecycle) fail(cause error) {
 	}
 }
 
-// enter is advance with a cause for the contexts. l.mu is held.
+// enter moves to the given phase, and cancels the contexts up to that phase with cause. It returns
+// false if the node is already in or past that phase. l.mu must be held.
 func (l *lifecycle) enter(next phase, cause error) bool {
 	if l.phase() >= next {
 		return false
@@ -98,7 +98,7 @@ func (l *lifecycle) enter(next phase, cause error) bool {
 	return true
 }
 
-// admit is add, unless the node has stopped.
+// tryAdd registers a goroutine. If the node has stopped, it does nothing and returns false.
 func (l *lifecycle) admit() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,7 +109,7 @@ func (l *lifecycle) admit() bool {
 	return true
 }
 
-// add counts a goroutine, until done is called.
+// add registers a goroutine, which must call done when it exits.
 func (l *lifecycle) add() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -123,7 +123,7 @@ func (l *lifecycle) done() {
 	l.closeIfEmpty()
 }
 
-// closeIfEmpty ends the phase stopping after the last goroutine. l.mu is held.
+// closeIfEmpty moves from stopping to closed once no goroutine is left. l.mu must be held.
 func (l *lifecycle) closeIfEmpty() {
 	if l.phase() == stopping && l.goroutines == 0 {
 		l.enter(closed, nil)

@@ -10,12 +10,11 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// denyRetry is the RetryAfter of the policy Deny. After a crash, another replica owns the
-// partition by then.
+// denyRetryDelay is the RetryAfter of the Deny policy. A failover takes at least that long.
 const denyRetry = time.Second
 
-// fallBack decides a request that no other replica has decided. id is the ID under
-// which they were asked, or zero.
+// fallBack decides a request that neither owner nor standby decided. id is the ID that the request
+// was sent with, or zero if it was never sent.
 func (n *Node) fallBack(r *request, id transport.ID) answer {
 	n.warnIfClosed()
 	if a, ok := n.denyIfKnown(r.Request); ok {
@@ -24,9 +23,9 @@ func (n *Node) fallBack(r *request, id transport.ID) answer {
 	return n.applyPolicy(r.rule.FailurePolicy(), r.Request, id)
 }
 
-// denyIfKnown denies a request if this replica remembers its key as used up or blocked: by its own
-// buckets, however old, or by the owner's last denial. Otherwise a client that has used up its
-// monthly quota would get a fresh local share as soon as the owner is silent.
+// denyIfKnownExhausted denies a request if this replica's own buckets, however old, or the owner's
+// last denial show the key as used up or blocked. Otherwise a client that has used up its monthly
+// quota would get a fresh local share as soon as the owner is silent.
 func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
 	now := n.now()
 	r.Op, r.MaxWait = store.Peek, 0
@@ -57,7 +56,7 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 		if v.Charged > 0 {
 			n.ownership.RecordCharge(&r, id, v.Charged, now)
 		}
-		if v.RetryAfter == math.MaxInt64 { // too much for a share, but perhaps not for the limit
+		if v.RetryAfter == math.MaxInt64 { // the cost exceeds the share, but may fit the limit
 			v.RetryAfter = denyRetry
 		}
 	}
@@ -76,7 +75,7 @@ func (n *Node) decideByShare(r store.Request, now clock.Instant) (v store.Verdic
 	return v
 }
 
-// replicas returns the divisor for local shares, at least 1.
+// replicaCount returns the number of replicas among which local shares are divided, at least 1.
 func (n *Node) replicas() int {
 	return max(1, n.members.Roster().Size(n.now()))
 }

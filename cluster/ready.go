@@ -40,15 +40,15 @@ func (n *Node) isReplaced(roster *membership.Roster) bool {
 	return self == nil || self.Peer != nil
 }
 
-// hasJoined reports whether the cluster connects to this replica, the DigestKey is right, and the
-// view is stable.
+// hasJoined reports whether the other replicas accept and can reach this replica, its DigestKey
+// matches theirs, and the view is stable.
 func (n *Node) hasJoined(roster *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= minStablePeriod
 	return n.members.HasClusterKey() && isStable && roster.Tried() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
-// readyInterval is the time between two checks of WaitReady. No event marks the end of the phase
-// joining, because it depends on the time and on the connections.
+// readyPollInterval is how often WaitReady polls. No event marks the end of the joining phase,
+// because it depends on elapsed time and on the state of the connections.
 const readyInterval = 10 * time.Millisecond
 
 // WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// This file sends a refund on its way: as a request if possible, and otherwise in a report.
-// The rules of refunds are in internal/reports/refund.go.
+// This file delivers refunds to the owner: as a request if possible, and otherwise in a report.
+// internal/reports/refund.go explains how refunds are applied.
 
 // Refund gives the tokens of a decision back, except those that have come back by themselves: a
 // window that has ended returns nothing, and a token bucket returns the fraction 1 - age/T of the
@@ -28,7 +28,7 @@ func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 	return err
 }
 
-// refund lowers a charge.
+// refund settles a charge whose final cost is lower than the tokens charged.
 func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error) {
 	s.rule = s.ruleOfCharge()
 	f := n.forwarderFor(s)
@@ -38,8 +38,8 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 		n.ignoredRefunds.Add(f.tokensToRefund())
 		return bucket.Decision{}, bucket.ErrClosed
 	case s.lacksReceipt:
-		// A negative Adjust has no charge whose time would bound it. Delivered late in a report, it
-		// could free the tokens of requests that came after it. So it gets one attempt.
+		// A negative Adjust has no receipt whose time limits what it can refund. Delivered late in
+		// a report, it could free the tokens of requests that came after it. So try only once.
 		a := f.attemptChange(ctx)
 		if a.result != decided {
 			return bucket.Decision{}, bucket.ErrNoOwner
@@ -65,11 +65,11 @@ func (s settlement) chargeID() (id transport.ID) {
 
 func (f *forwarder) tokensToRefund() int64 { return f.request.Receipt.Tokens - f.request.Tokens }
 
-// sendRefund asks the owner once, and notes the refund if there is no answer.
+// sendRefund makes one attempt to send the refund, and queues it for a report if nobody answers.
 func (f *forwarder) sendRefund(ctx context.Context) store.Verdict {
 	if ctx.Err() != nil {
-		// Nobody waits for the answer. In an overload thousands of clients hang up, and their
-		// refunds are cheaper in a report, which also needs no ID to count once.
+		// The caller is gone, so use a report. In an overload thousands of clients hang up, and
+		// batching their refunds is cheaper. A report is applied only once, so no ID is needed.
 		return f.recordRefund(transport.ID{})
 	}
 	a := f.attemptChange(ctx)
@@ -81,15 +81,15 @@ func (f *forwarder) sendRefund(ctx context.Context) store.Verdict {
 	return a.verdict
 }
 
-// recordRefund puts the refund into a report. The ID of its charge may be zero.
+// recordRefund queues the refund for a report. charge is the ID of the original charge, or zero.
 func (f *forwarder) recordRefund(charge transport.ID) store.Verdict {
 	now := f.node.now()
 	f.node.ownership.RecordRefund(new(f.requestAt(now)), charge, f.id, now)
 	return store.Verdict{Allowed: true, Degraded: true}
 }
 
-// refundSlack lowers a charge that was admitted by slack. If its report hasn't left yet, the owner
-// needn't hear of either. Otherwise the refund follows the report.
+// refundSlack lowers a charge that was admitted by slack. If the charge's report hasn't been sent
+// yet, the tokens are simply withdrawn from it. Otherwise the refund is sent after the report.
 func (f forwarder) refundSlack(ctx context.Context, report *slack.Report) store.Verdict {
 	n := f.node
 	if n.slack.Withdraw(report, f.tokensToRefund()) {
@@ -100,7 +100,8 @@ func (f forwarder) refundSlack(ctx context.Context, report *slack.Report) store.
 	// return nothing. So date the charge by its report.
 	dateCharge := func(o slack.Outcome) { f.request.Receipt.Age = f.made.Sub(o.Time) }
 
-	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-deadlineMargin) // for both steps
+	// One timeout covers both waiting for the report and sending the refund.
+	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-deadlineMargin)
 	defer cancel()
 	if outcome, ok := n.slack.Await(ctx, report); ok && !outcome.Degraded {
 		dateCharge(outcome)

@@ -22,8 +22,9 @@ func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
 		return err
 	}
-	// A middleware on any replica may keep a ledger for the key. It may have another owner, whose
-	// silence doesn't undo the reset: a stale ledger only keeps parallel logins from queueing.
+	// Also reset the bucket in which a middleware on any replica may count the key's final costs;
+	// see package spent. That bucket may have another owner. Ignore a failure: a stale count only
+	// keeps parallel logins from queueing.
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	_, _ = n.change(ctx, rule, spent.Key(key), store.Request{Op: store.Reset})

@@ -14,8 +14,8 @@ import (
 // This file delivers a reset or a block to the owner. These have no fallback, because no failure
 // policy can stand in for the owner, so they are retried.
 
-// change has the owner of a key carry out a reset or a block. It fills in the rule and the digest
-// of r.
+// sendChange sends a reset or a block to the key's owner, with retries. It fills in r.Rule and
+// r.Digest.
 func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r store.Request) (v store.Verdict, err error) {
 	defer n.recoverChange(&err)
 	if err := n.checkRate(ctx, rule, 0); err != nil {
@@ -31,13 +31,13 @@ func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r stor
 	return a.verdict, err
 }
 
-// changeTimeout is the time for a block or a reset. It is longer than a caller of Take
-// waits, because no failure policy can replace the owner's answer.
+// changeTimeout is how long a block or a reset is retried. It is longer than the default
+// RequestTimeout, because no failure policy can replace the owner's answer.
 const changeTimeout = time.Second
 
-// retry asks again until a replica decides, for up to changeTimeout after the question was made. Every
-// retry has the same ID. So if the owner has reset the key and only its answer was lost, the retry
-// doesn't erase the charges made in between.
+// retry repeats the request until a replica decides, for up to changeTimeout after f was created.
+// Every retry has the same ID. So if the owner reset the key and only its answer was lost, the
+// retry doesn't erase the charges made in between.
 func (f *forwarder) retry(ctx context.Context) (answer, error) {
 	n := f.node
 	for {
@@ -49,7 +49,7 @@ func (f *forwarder) retry(ctx context.Context) (answer, error) {
 		}
 		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(f.made)
 		if timeLeft < maxBackoff+n.config.RequestTimeout {
-			return answer{}, bucket.ErrNoOwner // another attempt could end too late
+			return answer{}, bucket.ErrNoOwner // not enough time for another attempt
 		}
 		if !idle.Sleep(ctx, maxBackoff) {
 			return answer{}, fmt.Errorf("%w: %w", bucket.ErrNoOwner, ctx.Err())
@@ -57,8 +57,8 @@ func (f *forwarder) retry(ctx context.Context) (answer, error) {
 	}
 }
 
-// attemptChange is askOthers for a Settle, Block or Reset. It also invalidates the cached denial of
-// the key, or this replica would go on denying a key that it has just reset.
+// attemptChange asks the owner and the standbys to apply a Settle, Block or Reset. On success it
+// invalidates the key's cached denial, so that this replica stops denying a key that it just reset.
 func (f *forwarder) attemptChange(ctx context.Context) answer {
 	a := f.askOthers(ctx)
 	if a.result == decided {

@@ -19,11 +19,12 @@ type Dir string
 const (
 	// partSuffix marks files that are not complete.
 	partSuffix = ".shoal-part"
-	// partFileTTL is the time after which no process writes to an incomplete file any more.
+	// partFileTTL is the age at which an incomplete file is considered abandoned.
 	partFileTTL = time.Hour
 
-	// The bound for the size of a file is an eighth of Config.MaxMemory, but at least
-	// minSnapshotBound. A Dir inside another Storage knows no Config, and has defaultSnapshotBound.
+	// Load rejects files larger than an eighth of Config.MaxMemory or minFileSizeLimit, whichever
+	// is more. A Dir wrapped in another Storage can't see the Config, and uses
+	// defaultFileSizeLimit.
 	minSnapshotBound     = 16 << 20
 	defaultSnapshotBound = 1 << 30
 )
@@ -37,7 +38,7 @@ func (d Dir) Save(_ context.Context, name string, data []byte) error {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	// The name is random, and the file must be new. So nobody can plant a link in its place.
+	// Create a new file with a random name, so that nobody can plant a link at its path.
 	part, err := os.CreateTemp(string(d), name+"-*"+partSuffix)
 	if err != nil {
 		return err
@@ -48,14 +49,14 @@ func (d Dir) Save(_ context.Context, name string, data []byte) error {
 		err = os.Rename(part.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(part.Name()) // the first error says more
+		_ = os.Remove(part.Name()) // best effort; the original error is more useful
 		return err
 	}
 	return d.sync()
 }
 
-// sync makes the new name of a file safe. Some file systems can't sync a directory, and need no
-// sync.
+// sync flushes the directory, so that a rename survives a crash. It ignores a failed Sync, because
+// some file systems neither support nor need it.
 func (d Dir) sync() error {
 	dir, err := os.Open(string(d))
 	if err != nil {
@@ -92,7 +93,8 @@ func (d boundedDir) Load(_ context.Context, name string) ([]byte, error) {
 	if info.Size() > d.maxBytes {
 		return nil, fmt.Errorf("%w: %s has %d bytes, and Config.MaxMemory allows %d", fs.ErrInvalid, path, info.Size(), d.maxBytes)
 	}
-	// Somebody may have replaced the file since Lstat: by a link, a named pipe, or a larger file.
+	// Open and read defensively: since Lstat, the file may have been replaced by a link, a named
+	// pipe, or a larger file.
 	root, err := os.OpenRoot(string(d.Dir))
 	if err != nil {
 		return nil, err

@@ -158,7 +158,7 @@ func (n *Node) Status() Status {
 	if err := n.members.JoinError(); err != nil {
 		s.JoinProblem = err.Error()
 	}
-	if !n.config.isStandalone() { // or unrelated nodes would seem to have different views
+	if !n.config.isStandalone() { // the hashes of standalone nodes would look like a disagreement
 		s.TableHash, s.Traffic = roster.Table.Hash(), n.trafficStatus()
 	}
 	return s

@@ -34,7 +34,8 @@ type Episode struct {
 	SinceFirst, SinceLast time.Duration
 }
 
-// episode has the clock.Instants of an Episode. It is safe for concurrent use.
+// episode holds the clock.Instants of an Episode's first and last event. It is safe for concurrent
+// use.
 type episode struct{ first, last atomic.Int64 }
 
 func (e *episode) record(now clock.Instant) {
@@ -55,17 +56,17 @@ func (e *episode) at(now clock.Instant) Episode {
 // The periods of RecentStatus, in minutes.
 const shortPeriod, lossPeriod = 5, 10
 
-// recentTotals has the totals since Start at each of the last minutes. It is safe for concurrent
-// use.
+// recentTotals keeps one sample of the cumulative counters for each of the last minutes. It is safe
+// for concurrent use.
 type recentTotals struct {
-	wake          idle.Signal // receives after a decision with bucket.PathOff
+	wake          idle.Signal // signaled after a decision with bucket.PathOff
 	degraded, off episode
 
 	mu     sync.Mutex
 	totals [lossPeriod + 1]RecentStatus // the newest first
 }
 
-// record notes the time of a decision that is degraded or off.
+// record extends the matching episode if a decision was degraded or its rule was off.
 func (r *recentTotals) record(path bucket.Path, now clock.Instant) {
 	switch path {
 	case bucket.PathStandby, bucket.PathPolicy:
@@ -123,8 +124,8 @@ func (n *Node) totals() (t RecentStatus) {
 	return t
 }
 
-// keepRecentTotals notes the totals once a minute. Without peers and snapshots nothing can be
-// degraded or lost, so it then sleeps while no rule is off.
+// keepRecentTotals samples the totals once a minute. A node without peers and snapshots has no
+// degraded decisions or losses, so it samples only while requests arrive for a rule that is off.
 func (n *Node) keepRecentTotals() {
 	isSelfContained := n.config.isStandalone() && n.snapshots == nil
 	for idle.Sleep(n.ctx, time.Minute) {

@@ -46,37 +46,37 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	return n.decideAndPace(ctx, rule, key, store.Request{Op: store.Peek, Tokens: tokens})
 }
 
-// request is a request of a caller of this replica.
+// request is the state of a local caller's request while it is being decided.
 type request struct {
 	store.Request
 	resolved // the rule in force
 	subject  subject
-	account  opaque.Account // for the receipt
+	account  opaque.Account // identifies the buckets in the receipt
 	asked    clock.Instant
-	report   *slack.Report // has the tokens, if admitBySlack has admitted them
-	id       transport.ID  // under which other replicas were asked, or zero
+	report   *slack.Report // the report that carries the charge, if admitted by slack
+	id       transport.ID  // the ID sent to other replicas, or zero if none was asked
 }
 
-// newRequest fills in the rule and the digest of op.
+// newRequest resolves the rule for key, and builds a request from op with Rule and Digest set.
 func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) request {
 	s := n.subject(rule, key)
 	r := request{Request: op, resolved: n.resolve(s), subject: s, account: n.account(s), asked: n.now()}
 	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
 	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
-		r.MaxWait = 0 // a request reserves no turn if nobody waits, or if others have their turns first
+		r.MaxWait = 0 // reserve no turn: unenforced rules don't wait, and low priority goes last
 	}
 	return r
 }
 
-// scope says whether a request is a whole call.
+// scope says whether a request stands alone, or is one of several in a TakeAll.
 type scope uint8
 
 const (
 	wholeCall   scope = iota
-	partOfGroup       // TakeAll has waited for equal requests already
+	partOfGroup       // TakeAll itself waits for identical pending requests
 )
 
-// route finds out who decides a request. The first who can, does.
+// route tries each way to decide a request, cheapest first, and returns the first answer.
 func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, error) {
 	if r.rule.Mode() == bucket.Off {
 		return answer{result: decided, path: r.pathIfOff(), time: r.asked}, nil
@@ -94,7 +94,8 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 		return a, nil
 	}
 	if scope == wholeCall && r.rule.Mode() == bucket.Enforce {
-		defer n.denials.Leave(n.denials.Join(ctx, &r.Request, r.asked, n.now)) // waits during a flood
+		// If a denied key is flooded, first wait for the answers to identical pending requests.
+		defer n.denials.Leave(n.denials.Join(ctx, &r.Request, r.asked, n.now))
 		if a, ok := n.repeatDenial(r); ok {
 			return a, nil
 		}
@@ -105,7 +106,7 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 	f := n.newForwarder(r.Request, n.now())
 	a := f.askOthers(ctx) // the owner, the standby, former standbys
 	if a.result == silent {
-		a = n.fallBack(r, f.id) // what this replica knows, and then the failure policy
+		a = n.fallBack(r, f.id) // deny a key known to be used up, or apply the failure policy
 	}
 	r.id = f.id
 	if f.mayBeCharged(a) {
@@ -136,7 +137,8 @@ func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 	return answer{decided, v, bucket.PathLocal, r.asked}, true
 }
 
-// decideIfOwner is store.Store.Decide, unless this replica can't trust its ownership.
+// decideIfOwner decides r from the local store. It returns false if this replica doesn't own the
+// partition, or can't trust its ownership.
 func (n *Node) decideIfOwner(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	return n.trustsOwnership(now) && n.store.Decide(r, now, v)
 }
@@ -149,7 +151,7 @@ func (n *Node) trustsOwnership(now clock.Instant) bool {
 	return n.canAsk() && !n.ownership.Suspended(now)
 }
 
-// repeatDenial denies the request if the owner denied an equal request a moment ago.
+// repeatDenial denies the request if the owner denied an identical request a moment ago.
 func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	var v store.Verdict
 	if !n.denials.Lookup(&r.Request, r.asked, &v) {
@@ -158,7 +160,7 @@ func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	return answer{decided, v, bucket.PathCached, r.asked}, true
 }
 
-// decide checks a Take or a Peek, routes it, and counts it.
+// decide validates a Take or a Peek, routes it, and records the decision in the metrics.
 func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op store.Request, scope scope) (d bucket.Decision, err error) {
 	if err := n.checkRate(ctx, rule, op.Tokens); err != nil {
 		return d, err
@@ -171,13 +173,13 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 	}
 	d = n.decision(&r, a)
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
-	if !asksAgain { // a call of Wait counts as one request
+	if !asksAgain { // count only the last attempt of a Wait
 		n.count(&r, r.subject, key, a, &d)
 	}
 	return d, nil
 }
 
-// digest returns the identity of the key's buckets.
+// digest returns the keyed hash that identifies the key's buckets under rule.
 func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
 	return n.digestKey.Load().Digest(&opaque.Rule(rule).NameHash, key)
 }
@@ -196,7 +198,7 @@ func checkTokens(tokens int64) error {
 	return nil
 }
 
-// checkRate is check for the methods that need a rule with tokens.
+// checkRateArgs validates the arguments of a rate-limit method, and rejects concurrency rules.
 func (n *Node) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) error {
 	if err := n.check(ctx, rule, tokens); err != nil {
 		return err

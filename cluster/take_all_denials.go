@@ -19,7 +19,7 @@ type deniedCharge struct {
 	request
 }
 
-// deniedCharges leaves out the rules that refuse nothing, such as those in the mode Shadow.
+// deniedCharges returns the charges whose keys were denied recently, for enforced rules only.
 func (g group) deniedCharges() (list []deniedCharge) {
 	for i, c := range g.charges {
 		if !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
@@ -33,7 +33,8 @@ func (g group) deniedCharges() (list []deniedCharge) {
 	return list
 }
 
-// joinProbe is denials.Cache.Join for the whole call, under the key that was denied last.
+// joinProbe makes the whole TakeAll wait for identical pending requests, as described at
+// denials.Cache.Join. It uses the most recently denied key.
 //
 // A flooded key gets one token back. Until a request has taken it, every peek at the key succeeds.
 // If only the Takes joined the probe, the whole flood would meanwhile ask the owners of all its
@@ -49,8 +50,9 @@ func (g group) joinProbe(ctx context.Context, denied []deniedCharge) *denials.Pr
 	return cache.Join(ctx, &last.Request, last.asked, g.node.now)
 }
 
-// repeatDenials decides the suspects that this replica can deny by itself, and returns their
-// places. It also returns those whose denials last, but must be confirmed by their owners.
+// repeatDenials denies the charges that have a cached denial or are blocked by an override, and
+// returns their indexes as repeated. unconfirmed lists the charges whose cached denials are stale,
+// and must be confirmed by their owners.
 func (g group) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int) {
 	n := g.node
 	for _, c := range denied {
@@ -71,8 +73,8 @@ func (g group) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int
 	return repeated, unconfirmed
 }
 
-// skippable returns the places that a refused request needn't peek at: the peek would cost a
-// message, and no penalty counts its result.
+// skippable returns the indexes that an already denied request needn't peek at: those where the
+// peek would cost a message, and no penalty counts its result.
 func (g group) skippable(indexes []int) []int {
 	return slices.DeleteFunc(slices.Clone(indexes), func(i int) bool {
 		c := g.charges[i]

@@ -8,14 +8,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// TakeAll peeks before it charges for denialFilterTTL after a denial of the key.
+// denialFilterTTL is how long after a key's denial TakeAll keeps peeking before it charges.
 const denialFilterTTL = time.Minute
 
-// denialFilter says until when TakeAll must peek before it charges. Each element is a clock.Instant.
+// denialFilter is a lossy set of recently denied keys, which TakeAll must peek at before charging.
+// Each cell holds the clock.Instant at which it expires.
 //
 // A client is over its limit under one rule, and keeps asking. If TakeAll charged at once, each
 // attempt would hold tokens of the other rules until its refund. The cache of denials can't prevent
-// that, because a flood of other keys evicts its entries. Here keys share places and nothing is
+// that, because a flood of other keys evicts its entries. Here keys share cells and nothing is
 // evicted, so a collision only costs a round trip.
 type denialFilter [4096]atomic.Int64
 

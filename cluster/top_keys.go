@@ -20,8 +20,8 @@ type TopKey struct {
 	Rule      *bucket.Rule // of its last request at this replica, before overrides and exceptions
 	Key       string       // the first 256 bytes
 	Truncated bool         // the key is longer
-	// Count is halved every day in Used, and every hour in Denied. Up to Uncertain of it may belong
-	// to other keys.
+	// Count is halved every day in Used, and every hour in Denied. Up to MaxOvercount of it may
+	// belong to other keys.
 	Count, MaxOvercount int64
 }
 
@@ -41,7 +41,7 @@ func (n *Node) TopKeys() (all []TopKeys) {
 	return all
 }
 
-// rank counts tokens or denials for the top keys.
+// recordTopKey adds used tokens or denials to a key's count in the top keys.
 func (n *Node) rank(s subject, key string, kind stats.Kind, count int64) {
 	if isSpentKey := s.holder != s.digest; n.topKeys.Size > 0 && !isSpentKey {
 		n.topKeys.Add(s.rule.Name(), kind, s.digest, stats.TopKey[*bucket.Rule]{Rule: s.rule, Key: key, Count: count}, n.now())

@@ -29,7 +29,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	r := n.resolve(s)
 	data := opaque.Rule(r.rule)
 
-	// An answer has room for one limit. The requests travel together.
+	// An answer describes only one limit, so send a request for each limit, concurrently.
 	usages, errs := make([]store.Usage, len(data.Limits)), make([]error, len(data.Limits))
 	var requests sync.WaitGroup
 	for i := range data.Limits {

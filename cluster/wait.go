@@ -11,14 +11,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// maxWait bounds the time that the waiting requests of a key need together.
+// maxWait is the longest that a request may wait for its turn.
 const maxWait = time.Hour
 
-// maxHeadroom bounds the time by which a turn must precede the caller's deadline.
+// maxHeadroom caps the safety margin between a turn and the caller's deadline; see waitBudget.
 const maxHeadroom = 250 * time.Millisecond
 
-// pollInterval is the time in which waiting callers notice a change of the rule, and the early end
-// of a block.
+// pollInterval is how often waiting callers check for a changed rule or a lifted block.
 const pollInterval = time.Second
 
 // Wait charges tokens to key, and blocks until it is the request's turn. The owner gives turns in
@@ -47,7 +46,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	}
 	s := n.subject(rule, key)
 	for {
-		version := n.versionOf(s) // before the request, so that a change during it is noticed
+		version := n.versionOf(s) // read first, to detect a change during the request
 		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
 			return bucket.Decision{}, bucket.ErrClosed
 		}
@@ -63,7 +62,7 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 		}
 		isTurn, err := n.waitForTurn(ctx, s, version, d.Delay)
 		if isTurn {
-			d.Delay = 0 // it is over
+			d.Delay = 0 // the delay has already elapsed
 			return d, nil
 		}
 		n.cancelTurn(ctx, s, version, d.Receipt)
@@ -73,7 +72,8 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	}
 }
 
-// waitBudget returns the longest wait for a turn. It is above 0, which marks a request that can wait.
+// waitBudget returns how long the caller can wait for a turn. It is always positive, because a
+// MaxWait of 0 marks a request that can't wait.
 //
 // Suppose that all callers wait for up to 1 s, and more come than the limit admits. The queue grows
 // until every new turn is almost 1 s away. A caller also needs time for its messages to the owner,
@@ -103,7 +103,7 @@ func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, 
 	if delay == 0 {
 		return true, nil
 	}
-	if err := checkWait(ctx, delay); err != nil { // the queue of a LeakyBucket can be longer than MaxWait
+	if err := checkWait(ctx, delay); err != nil { // a LeakyBucket's delay can exceed MaxWait
 		return false, err
 	}
 	for turn := time.Now().Add(delay); time.Now().Before(turn); {
@@ -118,7 +118,8 @@ func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, 
 	return err == nil && !blocked, err
 }
 
-// isBlocked asks the owner or the standby. If both are silent, the answer is no.
+// isBlocked reports whether the key is blocked. It returns false if no override blocks the key and
+// neither owner nor standby answers.
 func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err error) {
 	r := n.resolve(s)
 	if n.blockedFor(r) > 0 {
@@ -131,17 +132,18 @@ func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err erro
 	return u.Blocked > 0, err
 }
 
-// cancelTurn gives a turn back. If that fails, the turn stays unused, which is safe.
+// cancelTurn refunds a reserved turn. If that fails, the turn stays unused, which is safe.
 func (n *Node) cancelTurn(ctx context.Context, s subject, version ruleVersion, receipt bucket.Receipt) {
 	if n.versionOf(s).limits != version.limits {
-		// Under other numbers, the time of the turn doesn't tell its place in the queue. As a turn
-		// of just now, it is refunded only by limits without a queue.
+		// The limits changed, so the turn's time no longer identifies its position in the queue.
+		// Date the receipt now, so that only limits without a queue refund it.
 		opaque.Receipt(&receipt).Time = n.now()
 	}
 	_ = n.Refund(ctx, receipt)
 }
 
-// sleep returns early with the error of ctx, or with bucket.ErrClosed.
+// sleep waits for d. It returns ctx.Err() if ctx ends first, or bucket.ErrClosed if the node
+// closes.
 func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -155,8 +157,8 @@ func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// ruleVersion has the parts of a rule that matter to waiting callers. Operators can change them at
-// any time.
+// ruleVersion holds the parts of a rule that waiting callers watch, because operators can change
+// them at any time.
 type ruleVersion struct {
 	mode   bucket.Mode
 	limits string
@@ -167,7 +169,8 @@ func (n *Node) versionOf(s subject) ruleVersion {
 	return ruleVersion{rule.Mode(), opaque.Rule(rule).Compiled.Encoded}
 }
 
-// checkWait returns an error if nobody should wait that long.
+// checkWait returns an error if the wait is endless, outlasts the deadline of ctx or exceeds
+// maxWait, or if ctx has ended.
 func checkWait(ctx context.Context, wait time.Duration) error {
 	deadline, ok := ctx.Deadline()
 	switch {

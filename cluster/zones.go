@@ -28,7 +28,7 @@ func (n *Node) watchZones() {
 				total++
 			}
 		}
-		delete(sizes, "") // each of these is a zone of its own
+		delete(sizes, "") // a replica without a Zone counts as its own zone
 		for _, zone := range slices.Sorted(maps.Keys(sizes)) {
 			others := total - sizes[zone]
 			if others > 0 && sizes[zone] > 2*others {

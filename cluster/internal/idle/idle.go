@@ -3,7 +3,7 @@
 //	work := idle.NewSignal()
 //	go func() {
 //		for idle.Wait(ctx, work) {
-//			// look at the state
+//			// check the state
 //		}
 //	}()
 //	work.Send() // after each change of the state
@@ -16,13 +16,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// Signal wakes a goroutine. Several signals during the work wake the goroutine only once.
+// Signal wakes a goroutine. Signals sent while the goroutine is busy are coalesced into one.
 type Signal chan struct{}
 
-// NewSignal returns a Signal that was not sent yet.
+// NewSignal returns a Signal with no wakeup pending.
 func NewSignal() Signal { return make(Signal, 1) }
 
-// Send never waits. The state must have changed before.
+// Send wakes the goroutine without blocking. Call it after changing the state.
 func (s Signal) Send() {
 	select {
 	case s <- struct{}{}:
@@ -30,7 +30,7 @@ func (s Signal) Send() {
 	}
 }
 
-// Wait waits until c receives. The result is false if ctx has ended.
+// Wait blocks until c is signaled or ctx ends. It returns false if ctx has ended.
 func Wait(ctx context.Context, c <-chan struct{}) bool {
 	select {
 	case <-ctx.Done():
@@ -40,7 +40,7 @@ func Wait(ctx context.Context, c <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
-// WaitAtMost waits until c receives, but not longer than d. The result is false if ctx has ended.
+// WaitAtMost blocks until c is signaled, d elapses or ctx ends. It returns false if ctx has ended.
 func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -51,11 +51,11 @@ func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// Sleep waits for d. The result is false if ctx has ended.
+// Sleep blocks until d elapses or ctx ends. It returns false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool { return WaitAtMost(ctx, nil, d) }
 
-// Repeat calls work after c receives, and again after each pause that work returns. After a pause
-// of 0, Repeat waits for c again. Repeat returns when ctx ends.
+// Repeat calls work when c is signaled, and again after each pause that work returns. If work
+// returns 0, Repeat waits for the next signal. It returns when ctx ends.
 func Repeat(ctx context.Context, c <-chan struct{}, work func() (pause time.Duration)) {
 	for Wait(ctx, c) {
 		for pause := work(); pause > 0 && Sleep(ctx, pause); {

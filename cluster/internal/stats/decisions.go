@@ -4,7 +4,7 @@
 //	decisions.Add("login", digest, path, outcome)
 //	counts := decisions.List()
 //
-// The meaning of paths and outcomes belongs to the caller.
+// Paths and outcomes are small numbers whose meaning the caller defines.
 package stats
 
 import (
@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// paths and outcomes are the numbers of different paths and outcomes.
+	// The path and outcome passed to Add must be less than these.
 	paths    = 8
 	outcomes = 3
 
 	// maxRules is the number of rules with counters of their own.
 	maxRules = 128
-	// stripes is the number of copies of each counter. Callers on different cores mostly
+	// numStripes is the number of copies of each counter. Callers on different cores mostly
 	// use different copies, so they don't wait for each other's cache line.
 	stripes = 16
 )
@@ -50,12 +50,12 @@ type Count struct {
 	Count         int64
 }
 
-// Add counts one decision about the key with the digest.
+// Add counts one decision. The key's digest only selects the stripe.
 func (d *Decisions) Add(rule string, digest store.Digest, path, outcome uint8) {
 	d.counters(rule).counters[digest.Lo%stripes][path][outcome].Add(1)
 }
 
-// Declare makes List name a rule before its first decision.
+// Declare registers a rule, so that List includes it even before its first decision.
 func (d *Decisions) Declare(rule string) { d.counters(rule) }
 
 // known returns the rules with counters of their own. The map never changes.
@@ -82,7 +82,7 @@ func (d *Decisions) counters(rule string) *ruleCounters {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if c := d.find(rule); c != nil { // another caller has added the rule, or taken the last place
+	if c := d.find(rule); c != nil { // another caller added the rule or filled the map meanwhile
 		return c
 	}
 	rules := map[string]*ruleCounters{rule: new(ruleCounters)}

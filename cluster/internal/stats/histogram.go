@@ -14,7 +14,7 @@ type Histogram struct {
 }
 
 // NewHistogram returns an empty histogram. The bounds are the upper ends of the ranges,
-// inclusive and ascending. One more range has the values above the last bound.
+// inclusive and ascending. One more range counts the values above the last bound.
 func NewHistogram(bounds ...int64) *Histogram {
 	return &Histogram{bounds: bounds, counts: make([]atomic.Int64, len(bounds)+1)}
 }

@@ -14,32 +14,32 @@ import (
 )
 
 const (
-	maxKeyBytes = 256 // of the text of a key
+	maxKeyBytes = 256 // longer keys are truncated
 	maxTopRules = 64
-	// cellsPerKey is how many keys a ranking counts for each that it lists. With more, the counts
-	// are more exact.
+	// cellsPerKey is how many keys a ranking tracks for each key that it lists. A higher value
+	// makes the counts more accurate.
 	cellsPerKey = 10
 )
 
-// TopKeys finds the keys that use the most and that are denied most, for each name of a rule. R is
-// the type of a rule. All methods are safe for concurrent use.
+// TopKeys tracks the most used and the most denied keys for each rule name. R is the type of a
+// rule. All methods are safe for concurrent use.
 type TopKeys[R any] struct {
-	Size int // of each list; with 0 nothing is counted
+	Size int // keys per list; 0 disables counting
 
 	mu    sync.Mutex
-	rules map[string]*[2]ranking[R] // by Kind
+	rules map[string]*[2]ranking[R] // indexed by rule name, then by Kind
 }
 
 // Kind says what a ranking counts.
 type Kind int
 
-// The kinds.
+// A ranking counts either used tokens or denials.
 const (
 	Used Kind = iota
 	Denied
 )
 
-// halfLife returns the time after which a count is half as large. A quota is used over days.
+// halfLife returns how often counts are halved. Usage decays slowly, because quotas span days.
 func (k Kind) halfLife() time.Duration {
 	if k == Used {
 		return 24 * time.Hour
@@ -55,8 +55,8 @@ type TopKey[R any] struct {
 	Count, MaxOvercount int64
 }
 
-// Add adds k.Count to a key at the time now. Add never waits: while another goroutine uses t,
-// nothing is counted.
+// Add adds k.Count to a key's count. It never blocks: if another goroutine holds the lock, the
+// sample is dropped.
 func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R], now clock.Instant) {
 	if t.Size == 0 || k.Count <= 0 || !t.mu.TryLock() {
 		return
@@ -77,7 +77,7 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 	}
 }
 
-// Correct changes the usage of a key, up or down, if it has a place. Like Add, it never waits.
+// Correct adjusts a key's usage up or down, if the key is being tracked. Like Add, it never blocks.
 func (t *TopKeys[R]) Correct(name string, digest store.Digest, tokens int64) {
 	if t.Size == 0 || !t.mu.TryLock() {
 		return
@@ -88,13 +88,13 @@ func (t *TopKeys[R]) Correct(name string, digest store.Digest, tokens int64) {
 	}
 }
 
-// TopRule has the lists for one name.
+// TopRule holds the top keys of one rule name.
 type TopRule[R any] struct {
 	Name         string
 	Used, Denied []TopKey[R]
 }
 
-// List returns the lists at the time now, sorted by name.
+// List returns the current top keys of all rules, sorted by rule name.
 func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,14 +105,14 @@ func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
 	return all
 }
 
-// ranking is the algorithm Space-Saving (Metwally, Agrawal, El Abbadi: Efficient Computation of
-// Frequent and Top-k Elements in Data Streams, 2005). A key without a place takes that of the key
-// with the lowest count, and the count as well. So with n places, every key with more than 1/n of
-// the sum has one.
+// ranking implements the Space-Saving algorithm (Metwally, Agrawal, El Abbadi: Efficient
+// Computation of Frequent and Top-k Elements in Data Streams, 2005). An untracked key replaces the
+// key with the lowest count, and inherits that count. So with n cells, every key with more than 1/n
+// of the total is tracked.
 type ranking[R any] struct {
 	kind    Kind
 	heap    []cell[R]            // a binary heap; the lowest count is first
-	indexes map[store.Digest]int // the index in heap
+	indexes map[store.Digest]int // each tracked key's index in heap
 	halved  clock.Instant        // the time of the last halving
 }
 
@@ -131,7 +131,7 @@ func (r *ranking[R]) add(digest store.Digest, k TopKey[R], capacity int, now clo
 	if !ok {
 		delete(r.indexes, c.digest)
 		r.indexes[digest] = 0
-		// The text may be part of a long string, so a copy is kept.
+		// Clone the key, so that it doesn't keep a longer string alive.
 		c.digest, c.Key, c.Truncated, c.MaxOvercount = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, c.Count
 	}
 	c.Count += min(k.Count, math.MaxInt64-c.Count)
@@ -162,7 +162,7 @@ func (r *ranking[R]) swap(i, j int) {
 	r.indexes[r.heap[i].digest], r.indexes[r.heap[j].digest] = i, j
 }
 
-// halve halves all counts once for each half-life that has passed. The order of the heap stays.
+// halve halves all counts once for each half-life that has passed. This preserves the heap order.
 func (r *ranking[R]) halve(now clock.Instant) {
 	times := now.Sub(r.halved) / r.kind.halfLife()
 	if times <= 0 {
@@ -192,8 +192,8 @@ func (r *ranking[R]) sink(i int) {
 	}
 }
 
-// list returns the n keys whose counts are certainly highest. A key of a flood has a high count,
-// but all of it is uncertain.
+// list returns the n keys with the highest guaranteed counts, Count - MaxOvercount. In a flood of
+// distinct keys, each has a high Count that it merely inherited.
 func (r *ranking[R]) list(n int, now clock.Instant) (keys []TopKey[R]) {
 	r.halve(now)
 	for _, c := range r.heap {

@@ -1,5 +1,5 @@
-// Package usercode calls functions that the user has supplied, such as a storage. They may panic,
-// or ignore their context and hang. Neither may stop a replica, nor make it grow.
+// Package usercode calls user-supplied functions, such as the methods of a storage. They may panic,
+// or ignore their context and hang. Neither may stop a replica, or leak goroutines without bound.
 package usercode
 
 import (
@@ -9,16 +9,17 @@ import (
 	"sync"
 )
 
-// perSubject lets one call about a subject begin although an earlier one hangs for good.
+// maxCallsPerSubject is 2, so that a call can still start while an earlier call with the same
+// subject hangs forever.
 const perSubject = 2
 
-// ErrBusy says that a call wasn't made.
+// ErrBusy means that a call wasn't started, because too many are still running.
 var ErrBusy = errors.New("too many earlier calls have ignored their context, and are still running")
 
-// Calls bounds the calls that run, including those that were given up. It is safe for concurrent
-// use.
+// Calls limits the number of running calls, including those whose callers have stopped waiting. It
+// is safe for concurrent use.
 type Calls struct {
-	Max int // in all
+	Max int // maximum number of running calls across all subjects
 
 	mu        sync.Mutex
 	running   int
@@ -32,7 +33,7 @@ func (c *Calls) IsFull() bool {
 	return c.running == c.Max
 }
 
-// IsIdle reports whether no call runs.
+// IsIdle reports whether no call is running.
 func (c *Calls) IsIdle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +58,8 @@ func (c *Calls) end(subject string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.running--
-	if c.bySubject[subject]--; c.bySubject[subject] == 0 {
+	c.bySubject[subject]--
+	if c.bySubject[subject] == 0 {
 		delete(c.bySubject, subject)
 	}
 }
@@ -68,8 +70,9 @@ type Result[T any] struct {
 	Err   error
 }
 
-// Call returns the result of f, or the error of ctx as soon as that ends. A panic is an error.
-// subject says what the call is about, so that one subject that hangs leaves room for the others.
+// Call returns the result of f, or the context's error as soon as ctx ends. A panic becomes an
+// error. subject names what f works on, such as a file. Calls are also limited per subject, so that
+// one subject that hangs doesn't block the others.
 //
 // f runs in a goroutine that nobody waits for, since it may never end.
 func Call[T any](ctx context.Context, c *Calls, subject string, f func(context.Context) (T, error)) (r Result[T]) {
