@@ -38,7 +38,7 @@ func TestAcquireWaitErrors(t *testing.T) {
 			release, _, err := nodes[0].AcquireWait(tt.ctx, tt.rule, "alice")
 			release()
 			if !errors.Is(err, tt.want) {
-				t.Errorf("%v: %v, want %v", tt.rule, err, tt.want)
+				t.Errorf("AcquireWait(%v) = %v, want %v", tt.rule, err, tt.want)
 			}
 		}
 	})
@@ -60,10 +60,10 @@ func TestCloseEndsWaits(t *testing.T) {
 		go nodes[1].Close()
 		synctest.Wait()
 		if err := <-waits; !errors.Is(err, bucket.ErrClosed) {
-			t.Errorf("a waiting caller got %v", err)
+			t.Errorf("AcquireWait() during Close = %v, want ErrClosed", err)
 		}
 		if _, _, err := nodes[1].AcquireWait(t.Context(), rule, "alice"); !errors.Is(err, bucket.ErrClosed) {
-			t.Errorf("a late caller got %v", err)
+			t.Errorf("AcquireWait() after Close = %v, want ErrClosed", err)
 		}
 		release()
 		if _, _, err := nodes[0].AcquireWait(t.Context(), rule, "alice"); err != nil {
@@ -127,7 +127,7 @@ func TestLimitZeroEndsWaits(t *testing.T) {
 		changed := time.Now()
 		for range 8 {
 			if err := <-waits; !errors.Is(err, bucket.ErrNever) || time.Since(changed) > 2*time.Second {
-				t.Errorf("after %v a caller got %v", time.Since(changed), err)
+				t.Errorf("AcquireWait() = %v after %v, want ErrNever within 2s", err, time.Since(changed))
 			}
 		}
 	})

@@ -95,7 +95,7 @@ func TestShorterCertificateExpires(t *testing.T) {
 		current.Store(certificate(t, 24*time.Hour))
 		time.Sleep(20 * time.Hour)
 		if warned.Load() == 0 {
-			t.Error("no warning")
+			t.Error("no warning 4 hours before the new certificate expires")
 		}
 	})
 }
@@ -117,7 +117,7 @@ func TestValidity(t *testing.T) {
 	} {
 		_, end, err := port.Validity(tt.config)
 		if (err != nil) != (tt.want == 0) || err == nil && time.Until(end).Round(time.Minute) != tt.want {
-			t.Errorf("%s: %v, %v", name, end, err)
+			t.Errorf("%s: Validity() ends at %v, error %v; want an end in %v (0s means an error)", name, end, err, tt.want)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestCorrectedWallClock(t *testing.T) {
 				retryAfter := func() time.Duration {
 					d, err := n.Take(t.Context(), rule, "ann", 1)
 					if err != nil || d.Degraded {
-						t.Fatalf("%+v, %v", d, err)
+						t.Fatalf("Take() = %+v, %v; want not degraded", d, err)
 					}
 					return d.RetryAfter
 				}
@@ -59,7 +59,7 @@ func TestCorrectedWallClock(t *testing.T) {
 				}
 				time.Sleep(c.wait)
 				if wait := retryAfter(); c.wait > 0 && wait != 0 {
-					t.Errorf("then denied for %v", wait)
+					t.Errorf("RetryAfter after waiting = %v, want 0", wait)
 				}
 			})
 		})

@@ -14,7 +14,7 @@ func TestReleaseAfterClose(t *testing.T) {
 	check := func(t *testing.T, n *Node) {
 		release, d, err := n.Acquire(t.Context(), bucket.MustRule("export", "2 concurrent"), "alice")
 		if err != nil || !d.Allowed {
-			t.Fatalf("%+v, %v", d, err)
+			t.Fatalf("Acquire() = %+v, %v; want allowed", d, err)
 		}
 		if err := n.Close(); err != nil {
 			t.Error(err)

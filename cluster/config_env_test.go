@@ -74,7 +74,7 @@ func TestEveryPlainFieldHasAVariable(t *testing.T) {
 		setEnv(t, variable+"="+samples[field.Type])
 		c, err := ConfigFromEnv()
 		if err != nil {
-			t.Errorf("%s: %v", variable, err)
+			t.Errorf("ConfigFromEnv() with %s = %v, want no error", variable, err)
 		}
 		for other, value := range reflect.ValueOf(c).Fields() {
 			if isSet := !value.IsZero(); isSet != (other.Name == field.Name) {
@@ -109,7 +109,7 @@ func TestConfigFromEnv(t *testing.T) {
 	} {
 		setEnv(t, tt.env...)
 		if got, err := ConfigFromEnv(); err != nil || !reflect.DeepEqual(got, tt.want) {
-			t.Errorf("%q: got %v, %v; want %v", tt.env, got, err, tt.want)
+			t.Errorf("ConfigFromEnv() with %q = %v, %v; want %v", tt.env, got, err, tt.want)
 		}
 	}
 }
@@ -189,7 +189,7 @@ func TestUnknownVariables(t *testing.T) {
 		}
 		name, _, _ := strings.Cut(variable, "=")
 		if strings.Contains(text.String(), name) != warns || strings.Contains(text.String(), envSecret) {
-			t.Errorf("%s: the log has %q", variable, text)
+			t.Errorf("ConfigFromEnv() with %s logged %q; want a warning: %t, and no secret", variable, text, warns)
 		}
 	}
 }

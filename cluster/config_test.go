@@ -24,7 +24,7 @@ func TestConfigFaults(t *testing.T) {
 	const standalone = "a standalone replica has none; set Bind (SHOAL_BIND) as well, for example to \"0.0.0.0:7946\", or remove the field"
 	for _, tt := range []struct {
 		config Config
-		want   []string // of the faults, in order: the field and a part of the remedy
+		want   []string // for each error, in order: the field and a part of the remedy
 	}{
 		{Config{Name: long}, []string{"Name", "at most 64 bytes"}},
 		{Config{Name: "pod 1"}, []string{"Name", "without spaces"}},
@@ -112,7 +112,7 @@ func TestConfigFaults(t *testing.T) {
 			good = strings.HasPrefix(faults[i], "cluster: Config."+tt.want[2*i]+": ") && strings.Contains(faults[i], tt.want[2*i+1])
 		}
 		if !good {
-			t.Errorf("%+v:\n%v\nwant %q", tt.config, err, tt.want)
+			t.Errorf("Start(%+v) =\n%v\nwant %q", tt.config, err, tt.want)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func TestValidConfigs(t *testing.T) {
 			c.Cluster = "test"
 		}
 		if err := c.withDefaults().validate(); err != nil {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("validate(%+v) = %v, want nil", c, err)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func TestSecretsThatCanBeGuessed(t *testing.T) {
 		"\x00\x01\x02\xff\xfe\xfd\x80\x81\x82\x83abcdef": true,
 	} {
 		if err := checkSecret([]byte(secret)); (err == nil) != good {
-			t.Errorf("%q: %v", secret, err)
+			t.Errorf("checkSecret(%q) = %v, want accepted: %t", secret, err, good)
 		}
 	}
 	random := rand.NewChaCha8([32]byte{})
@@ -184,7 +184,7 @@ func TestSecretsThatCanBeGuessed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := checkSecret(secret); err != nil || looksTyped(secret) {
-			t.Errorf("%q: %v", secret, err)
+			t.Errorf("checkSecret(%q) = %v, looks handwritten: %t; want nil, false", secret, err, looksTyped(secret))
 		}
 	}
 }
@@ -201,7 +201,7 @@ func TestSecretsThatLookTyped(t *testing.T) {
 		n.life.advance(stopping) // leaving the cluster would only take time
 		_ = n.Close()
 		if text := log.String(); strings.Contains(text, "doesn't look random") != warns || strings.Contains(text, secret) {
-			t.Errorf("%q: %s", secret, text)
+			t.Errorf("Start() with Secret %q logged %q; want a warning: %t, and no secret", secret, text, warns)
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestEmptySecrets(t *testing.T) {
 	start(t, empty)
 	empty.Cluster, empty.Bind = "test", "0.0.0.0:0"
 	if _, err := Start(t.Context(), empty); err == nil || !strings.Contains(err.Error(), "set Secret") {
-		t.Errorf("beyond loopback: %v", err)
+		t.Errorf("Start() beyond loopback = %v, want an error that asks for a Secret", err)
 	}
 }
 
@@ -245,7 +245,7 @@ func TestNothingPrintsSecrets(t *testing.T) {
 		}
 		text, err := json.Marshal(v)
 		if err != nil {
-			t.Errorf("%T: %v", v, err)
+			t.Errorf("json.Marshal(%T) = %v, want no error", v, err)
 		}
 		fmt.Fprintln(&out, string(text))
 		slog.New(slog.NewTextHandler(&out, nil)).Info("text", "value", v)
@@ -271,18 +271,18 @@ func TestConfigDefaults(t *testing.T) {
 		t.Errorf("seeds %q, want %q", c.Seeds, want)
 	}
 	if c.Cluster != "" || c.RequestTimeout != 250*time.Millisecond || c.Log == nil {
-		t.Errorf("%+v", c)
+		t.Errorf("withDefaults() = %+v, want no Cluster, a RequestTimeout of 250ms and a Log", c)
 	}
 	if c := (Config{Bind: "[::1]:7946"}).withDefaults(); c.Cluster != "shoal" {
-		t.Errorf("%+v", c)
+		t.Errorf("withDefaults() on loopback = %+v, want Cluster shoal", c)
 	}
 	if c := (Config{Bind: "localhost:7946"}).withDefaults(); c.Bind != "127.0.0.1:7946" {
-		t.Errorf("%+v", c)
+		t.Errorf("withDefaults() on localhost = %+v, want Bind 127.0.0.1:7946", c)
 	}
 	given := Config{Seeds: []string{"a"}, Bind: "127.0.0.1:1", Cluster: "c", RequestTimeout: 4, Log: slog.Default(), Network: noNetwork{t}}
 	kept := given.withDefaults()
 	if kept.Cluster != "c" || kept.RequestTimeout != 4 || kept.Log != given.Log || kept.Network != given.Network {
-		t.Errorf("%+v", kept)
+		t.Errorf("withDefaults() = %+v, want Cluster, RequestTimeout, Log and Network unchanged", kept)
 	}
 	if given.Seeds[0] != "a" {
 		t.Error("the caller's seeds were changed")
@@ -311,12 +311,12 @@ func TestDigestKey(t *testing.T) {
 type noNetwork struct{ *testing.T }
 
 func (n noNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {
-	n.Errorf("Open(%q)", bind)
+	n.Errorf("unexpected call of Open(%q)", bind)
 	return nil, nil, net.ErrClosed
 }
 
 func (n noNetwork) Dial(_ context.Context, address string) (net.Conn, error) {
-	n.Errorf("Dial(%q)", address)
+	n.Errorf("unexpected call of Dial(%q)", address)
 	return nil, net.ErrClosed
 }
 
@@ -326,17 +326,17 @@ func TestZeroConfigOpensNoSocket(t *testing.T) {
 	for i := range 3 {
 		d, err := n.Take(t.Context(), rule, "alice", 1)
 		if err != nil || d.Degraded || d.Allowed != (i < 2) {
-			t.Errorf("call %d: %+v, %v", i, d, err)
+			t.Errorf("call %d: Take() = %+v, %v; want allowed: %t, not degraded", i, d, err, i < 2)
 		}
 	}
 	if m := n.Status().Members; len(m) != 1 || m[0] != (Member{Name: n.Status().Name, Partitions: 1024, Reachable: true, Agrees: true, Self: true}) {
-		t.Errorf("members %+v", m)
+		t.Errorf("Status().Members = %+v, want only this replica, with all partitions", m)
 	}
 	if !n.Ready() || !strings.HasPrefix(n.Status().Name, "standalone-") || n.Status().Address != "" || n.Locate(rule, "alice").Assigned != n.Status().Name {
-		t.Errorf("ready %v, name %q, at %q, owner %q", n.Ready(), n.Status().Name, n.Status().Address, n.Locate(rule, "alice").Assigned)
+		t.Errorf("ready %v, name %q, at %q, owner %q; want a ready standalone replica without an address that owns the key", n.Ready(), n.Status().Name, n.Status().Address, n.Locate(rule, "alice").Assigned)
 	}
 	if err := n.Close(); err != nil || n.Ready() {
-		t.Errorf("Close: %v; ready afterwards: %v", err, n.Ready())
+		t.Errorf("Close() = %v, then Ready() = %v; want nil, false", err, n.Ready())
 	}
 }
 

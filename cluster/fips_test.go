@@ -26,7 +26,7 @@ func TestFIPS140(t *testing.T) {
 		}
 		t.Parallel() // the process mostly waits, so the other tests run meanwhile
 		if err := c.Wait(); err != nil {
-			t.Errorf("%v\n%s", err, &out)
+			t.Errorf("the test failed with %s: %v\n%s", only, err, &out)
 		}
 		return
 	}
@@ -56,7 +56,7 @@ func awaitSharedCounts(t *testing.T, a, b *Node) {
 		second, errB := b.Take(t.Context(), rule, key, 1)
 		switch err := errors.Join(errA, errB); {
 		case err != nil || time.Now().After(deadline):
-			t.Fatalf("%s: %+v, then %+v, %v", key, first, second, err)
+			t.Fatalf("Take(%q) = %+v at a, then %+v at b, error %v; want shared counts within 2 minutes", key, first, second, err)
 		case a.Ready() && b.Ready() && !first.Degraded && !second.Degraded && first.Remaining == 9 && second.Remaining == 8:
 			shared++
 		default:

@@ -34,13 +34,13 @@ func TestEqualMessagesAreLimited(t *testing.T) {
 		t.Error("a different message was dropped")
 	}
 	if got := log(999*time.Millisecond, slog.LevelWarn, "gossip: too early"); got != "" {
-		t.Errorf("after 0.999 s: %q", got)
+		t.Errorf("after 0.999 s: logged %q, want nothing", got)
 	}
 	if got := log(time.Second, slog.LevelWarn, "gossip: next"); !strings.Contains(got, "a=1") || !strings.Contains(got, "suppressed=41") {
-		t.Errorf("after 1 s: %q", got)
+		t.Errorf("after 1 s: logged %q, want a=1 and suppressed=41", got)
 	}
 	if got := log(time.Minute, slog.LevelWarn, "gossip: later"); got == "" || strings.Contains(got, "suppressed") {
-		t.Errorf("after 1 min: %q", got)
+		t.Errorf("after 1 min: logged %q, want a message without a suppressed count", got)
 	}
 }
 
@@ -71,8 +71,9 @@ func TestLevelsOfGRPC(t *testing.T) {
 		`level=WARN msg="grpc: b c"`:  func() { l.Errorln("b", "c") },
 	} {
 		out.Reset()
-		if log(); !strings.Contains(out.String(), want) {
-			t.Errorf("%q, want %q", out.String(), want)
+		log()
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("GRPCLogger logged %q, want %q", out.String(), want)
 		}
 	}
 	if !l.V(0) || l.V(1) {
@@ -89,7 +90,7 @@ func (brokenHandler) Handle(context.Context, slog.Record) error { panic("full di
 func TestPanicInUsersLogHandler(t *testing.T) {
 	err := throttled(slog.New(brokenHandler{})).Handler().Handle(t.Context(), slog.Record{})
 	if err == nil || !strings.Contains(err.Error(), "Config.Log: full disk") {
-		t.Errorf("got %v", err)
+		t.Errorf("Handle() = %v, want the handler's panic as an error", err)
 	}
 }
 
@@ -99,6 +100,6 @@ func TestOnlyWarningsGoToTheDefaultLogger(t *testing.T) {
 	log.Info("news")
 	log.Warn("trouble")
 	if got := text.String(); strings.Contains(got, "news") || !strings.Contains(got, "trouble") {
-		t.Errorf("the log has %q", got)
+		t.Errorf("the default logger got %q, want only the warning", got)
 	}
 }

@@ -81,7 +81,7 @@ func TestRefundAndReset(t *testing.T) {
 				key := fmt.Sprint("key-", i)
 				d := take(t, n, rule, key, 6, true, 4)
 				if d, err := n.Settle(t.Context(), d.Receipt, 2); err != nil || d.Remaining != 8 {
-					t.Errorf("%+v, %v", d, err)
+					t.Errorf("Settle(2) = %+v, %v; want 8 remaining", d, err)
 				}
 				take(t, n, rule, key, 8, true, 0)
 				take(t, nodes[(i+1)%3], rule, key, 1, false, 0)
@@ -91,11 +91,11 @@ func TestRefundAndReset(t *testing.T) {
 				d = take(t, n, rule, key, 10, true, 0)
 				for _, lost := range []struct{ tokens, remaining int64 }{{-4, 4}, {math.MinInt64, 10}} { // without their Receipt
 					if d, err := n.Adjust(t.Context(), rule, key, lost.tokens); err != nil || d.Remaining != lost.remaining {
-						t.Errorf("%+v, %v", d, err)
+						t.Errorf("Adjust(%d) = %+v, %v; want %d remaining", lost.tokens, d, err, lost.remaining)
 					}
 				}
 				if _, err := n.Settle(t.Context(), d.Receipt, -4); !errors.Is(err, bucket.ErrBadCost) {
-					t.Errorf("a negative cost: %v", err)
+					t.Errorf("Settle(-4) = %v, want ErrBadCost", err)
 				}
 			}
 		})
@@ -134,7 +134,7 @@ func TestTakeAllChargesAllOrNothing(t *testing.T) {
 		for i := range 5 {
 			decisions, err := nodes[i%3].TakeAll(t.Context(), charges)
 			if err != nil || !decisions[0].Allowed || decisions[1].Allowed != (i < 3) {
-				t.Errorf("request %d: %+v, %v", i+1, decisions, err)
+				t.Errorf("request %d: TakeAll() = %+v, %v; want the user allowed, and the address allowed: %t", i+1, decisions, err, i < 3)
 			}
 			if i >= 3 && decisions[0].Receipt.Tokens() != 0 {
 				t.Errorf("request %d: the refunded charge has a receipt", i+1)
@@ -150,14 +150,14 @@ func TestWait(t *testing.T) {
 		begin := time.Now()
 		for range 4 {
 			if d, err := nodes[0].Wait(t.Context(), rule, "alice", 1); err != nil || !d.Allowed {
-				t.Errorf("%+v, %v", d, err)
+				t.Errorf("Wait() = %+v, %v; want allowed", d, err)
 			}
 		}
 		if waited := time.Since(begin); waited < 3*time.Second || waited > 3*time.Second+100*time.Millisecond {
 			t.Errorf("4 requests took %v, want 3 s", waited)
 		}
 		if _, err := nodes[0].Wait(t.Context(), rule, "alice", 2); !errors.Is(err, bucket.ErrNever) {
-			t.Errorf("more than the capacity: %v", err)
+			t.Errorf("Wait(more than the capacity) = %v, want ErrNever", err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()
@@ -176,12 +176,12 @@ func TestAcquire(t *testing.T) {
 			var err error
 			release[i], d, err = n.Acquire(t.Context(), rule, "alice")
 			if err != nil || d.Allowed != (i < 2) || d.Degraded {
-				t.Errorf("request %d: %+v, %v", i+1, d, err)
+				t.Errorf("request %d: Acquire() = %+v, %v; want allowed: %t, not degraded", i+1, d, err, i < 2)
 			}
 		}
 		release[0]()
 		if _, d, err := nodes[2].Acquire(t.Context(), rule, "alice"); err != nil || !d.Allowed {
-			t.Errorf("after a release: %+v, %v", d, err)
+			t.Errorf("Acquire() after a release = %+v, %v; want allowed", d, err)
 		}
 	})
 }
@@ -207,7 +207,7 @@ func TestErrors(t *testing.T) {
 		{notConcurrent, bucket.ErrNotConcurrencyLimit},
 	} {
 		if !errors.Is(tt.got, tt.want) {
-			t.Errorf("got %v, want %v", tt.got, tt.want)
+			t.Errorf("an invalid call returned %v, want %v", tt.got, tt.want)
 		}
 	}
 }
@@ -228,13 +228,13 @@ func TestRequestsAfterClose(t *testing.T) {
 			for range 5 {
 				d, err := n.Take(t.Context(), rule, policy.String(), 1)
 				if err != nil || !d.Degraded {
-					t.Errorf("%v: %+v, %v", policy, d, err)
+					t.Errorf("policy %v: Take() = %+v, %v; want degraded", policy, d, err)
 				}
 				if d.Allowed {
 					allowed++
 				}
 				if _, d, err = n.Acquire(t.Context(), concurrent, policy.String()); err != nil || !d.Degraded {
-					t.Errorf("%v: Acquire: %+v, %v", policy, d, err)
+					t.Errorf("policy %v: Acquire() = %+v, %v; want degraded", policy, d, err)
 				}
 				if d.Allowed {
 					acquired++
@@ -245,13 +245,13 @@ func TestRequestsAfterClose(t *testing.T) {
 			}
 		}
 		if err := n.Refund(t.Context(), d.Receipt); !errors.Is(err, bucket.ErrClosed) {
-			t.Errorf("Refund: %v", err)
+			t.Errorf("Refund() = %v, want ErrClosed", err)
 		}
 		if err := n.Reset(t.Context(), key, "alice"); !errors.Is(err, bucket.ErrClosed) {
-			t.Errorf("Reset: %v", err)
+			t.Errorf("Reset() = %v, want ErrClosed", err)
 		}
 		if took := time.Since(began); took > 0 {
-			t.Errorf("the answers took %v", took)
+			t.Errorf("the calls after Close took %v, want 0", took)
 		}
 	}
 	synctest.Test(t, func(t *testing.T) { closed(t, start(t, Config{}), 2) })
@@ -267,10 +267,10 @@ func TestPanicWhileACallerWaits(t *testing.T) {
 		rule := bucket.MustRule("api", "1/hour", bucket.WithFailurePolicy(policy))
 		d, err := n.Take(t.Context(), rule, "alice", 1)
 		if err != nil || d.Allowed != allowed || !d.Degraded || !allowed && d.RetryAfter == 0 { // Wait sleeps for RetryAfter
-			t.Errorf("policy %v: %+v, %v", policy, d, err)
+			t.Errorf("policy %v: Take() = %+v, %v; want degraded, allowed: %t, and a RetryAfter if denied", policy, d, err, allowed)
 		}
 		if err := n.Reset(t.Context(), rule, "alice"); err == nil || errors.Is(err, bucket.ErrNoOwner) || !strings.Contains(err.Error(), "panic") {
-			t.Errorf("Reset: %v", err)
+			t.Errorf("Reset() = %v, want an error about the panic", err)
 		}
 		n.ownership = ownership
 	}
@@ -321,7 +321,7 @@ func TestPanicInTheBackgroundIsACrash(t *testing.T) {
 	})
 }
 
-// Callers try to start goroutines, also while Close waits for the last goroutine.
+// Callers try to start goroutines, even while Close waits for the last goroutine.
 func TestGoroutinesStartDuringClose(t *testing.T) {
 	for range 30 {
 		n := start(t, Config{})
@@ -350,8 +350,8 @@ func TestIdleStandaloneNodeHasNoTimer(t *testing.T) {
 	})
 }
 
-// A request that begins in the mode Off has no verdict. The mode Enforce must not make a denial of
-// it.
+// A request that begins in Off mode has no verdict. A switch to Enforce must not turn it into a
+// denial.
 func TestChangeOfTheModeDeniesNobody(t *testing.T) {
 	n, rule := start(t, Config{}), bucket.MustRule("api", "1000000/day")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -363,7 +363,7 @@ func TestChangeOfTheModeDeniesNobody(t *testing.T) {
 	}()
 	for range 100_000 {
 		if d, err := n.Take(ctx, rule, "alice", 1); err != nil || !d.Allowed {
-			t.Fatalf("%+v, %v", d, err)
+			t.Fatalf("Take() = %+v, %v; want allowed", d, err)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
-// Simulated time has no run queue. So these tests delay the messages of a replica, and tell it of a
+// Simulated time has no run queue. So these tests delay the messages of a replica, and inject a
 // scheduling delay. test/bench/overload starves real processes.
 
 func TestStarvedReplicaWaitsForTheOwner(t *testing.T) {
@@ -42,10 +42,10 @@ func TestStarvedReplicaWaitsForTheOwner(t *testing.T) {
 				host.Pause()
 				time.AfterFunc(2*time.Second, host.Resume)
 				if d, err := call(n, key, charge.Receipt); d.Degraded || err != nil {
-					t.Errorf("%+v, %v", d, err)
+					t.Errorf("%s() = %+v, %v; want not degraded", name, d, err)
 				}
 				if m := n.Metrics(); m.SchedulingDelay == 0 || m.Unreachable > 0 {
-					t.Errorf("a delay of %v, and %d unreachable", m.SchedulingDelay, m.Unreachable)
+					t.Errorf("SchedulingDelay = %v, Unreachable = %d; want a delay, and 0", m.SchedulingDelay, m.Unreachable)
 				}
 			})
 		})
@@ -100,7 +100,7 @@ func TestOnlyEnforcedRulesWaitAtTheGate(t *testing.T) {
 					ctx, hangUp := context.WithCancel(t.Context())
 					err := call(impatient{ctx, hangUp}, n, rule)
 					if hasWaited := errors.Is(err, context.Canceled); hasWaited != tt.waits {
-						t.Fatalf("the error is %v", err)
+						t.Fatalf("%s() = %v, want context.Canceled: %t", name, err, tt.waits)
 					}
 					if tt.waits { // the abandoned request is refunded
 						time.Sleep(time.Second)
@@ -123,7 +123,7 @@ func TestDegradedDecisionCostsOtherRequestsNoRoundTrip(t *testing.T) {
 		takeAll := func(wantDegraded bool) time.Duration {
 			began := time.Now()
 			if d, err := n.TakeAll(t.Context(), charges); err != nil || d[0].Degraded != wantDegraded {
-				t.Fatalf("%+v, %v", d, err)
+				t.Fatalf("TakeAll() = %+v, %v; want degraded: %t", d, err, wantDegraded)
 			}
 			return time.Since(began)
 		}

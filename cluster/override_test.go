@@ -26,7 +26,8 @@ func override(n *Node, rule *bucket.Rule, change string) error {
 // mustOverride makes an override, by default for an hour.
 func mustOverride(t *testing.T, n *Node, o Override) (id string) {
 	t.Helper()
-	if o.By = "alice"; o.Until.IsZero() {
+	o.By = "alice"
+	if o.Until.IsZero() {
 		o.Until = time.Now().Add(time.Hour)
 	}
 	result, err := n.Override(t.Context(), o)
@@ -39,12 +40,12 @@ func mustOverride(t *testing.T, n *Node, o Override) (id string) {
 func wantInForce(t *testing.T, n *Node, rule *bucket.Rule, key, want string) {
 	t.Helper()
 	if got := n.InForce(rule, key); got.Text() != bucket.MustRule("r", want).Text() {
-		t.Errorf("%s has %v, want %s", key, got, want)
+		t.Errorf("InForce(%q) = %v, want %s", key, got, want)
 	}
 }
 
 // In every combination and in both orders, the strongest source of the mode and of each limit
-// counts.
+// applies.
 func TestStrongestOverrideCounts(t *testing.T) {
 	scopes := []Override{{Rule: "api"}, {Rule: "api@gold"}, {}, {Rule: "api", Key: "acme"}, {Rule: "api@gold", Key: "acme"}} // the third is an exception
 	for chosen := range 2 << len(scopes) {
@@ -88,7 +89,7 @@ func TestOverrideLeavesOthersAlone(t *testing.T) {
 	take(t, n, free, "acme", 1, true, 0)
 	other := bucket.MustRule("other", "5/hour")
 	if n.InForce(other, "acme") != other || testing.AllocsPerRun(10, func() { n.InForce(gold, "acme") }) > 0 {
-		t.Error("another rule has changed, or a look allocates")
+		t.Error("another rule has changed, or InForce allocates")
 	}
 }
 
@@ -102,12 +103,12 @@ func TestOverrideKeepsTheUsage(t *testing.T) {
 			mustOverride(t, n, Override{Rule: "api", Key: "acme", Change: "20" + limit})
 			d, _ := n.Take(t.Context(), rule, "acme", 1)
 			if d, err := n.Settle(t.Context(), d.Receipt, 3); err != nil || d.Remaining != 7 {
-				t.Errorf("%s: %+v, %v", limit, d, err)
+				t.Errorf("%s: Settle(3) = %+v, %v; want 7 remaining", limit, d, err)
 			}
 			time.Sleep(time.Hour)
 			synctest.Wait()
 			if u, _ := n.Usage(t.Context(), rule, "acme"); u.Limits[0].Used != 13 || u.Limits[0].Limit.Count != 10 {
-				t.Errorf("%s after the end: %+v", limit, u)
+				t.Errorf("%s: Usage() after the override expired = %+v, want 13 used of 10", limit, u)
 			}
 		})
 	}
@@ -125,23 +126,23 @@ func TestOverrideBlocksEveryWayToAsk(t *testing.T) {
 		_, acquired, _ := n.Acquire(ctx, running, "mallory")
 		for i, d := range []bucket.Decision{taken, peeked, all[1], acquired} {
 			if d.Allowed || d.Reason != bucket.ByBlock || d.RetryAfter != time.Hour {
-				t.Errorf("decision %d: %+v", i, d)
+				t.Errorf("decision %d = %+v, want denied by a block for an hour", i, d)
 			}
 		}
 		usage, _ := n.Usage(ctx, rate, "mallory")
 		if _, _, err := n.AcquireWait(ctx, running, "mallory"); !errors.Is(err, bucket.ErrNever) || usage.BlockedFor != time.Hour {
-			t.Errorf("%v, %+v", err, usage)
+			t.Errorf("AcquireWait() = %v, Usage() = %+v; want ErrNever, and blocked for an hour", err, usage)
 		}
 		began := time.Now()
 		time.AfterFunc(time.Minute, func() { _, _ = n.EndOverride(ctx, id, "bob") })
 		if _, err := n.Wait(ctx, rate, "mallory", 1); err != nil || time.Since(began).Truncate(2*time.Second) != time.Minute {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Wait() = %v after %v, want nil after about a minute", err, time.Since(began))
 		}
 	})
 }
 
-// A later override replaces one that sets nothing else. So that doesn't come back when the later
-// one ends.
+// A later override replaces an earlier one that sets nothing else, so the earlier one doesn't come
+// back when the later one ends.
 func TestReplacedOverrideStaysEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, rule := start(t, Config{}), bucket.MustRule("api", "1/hour")
@@ -155,11 +156,11 @@ func TestReplacedOverrideStaysEnded(t *testing.T) {
 		time.Sleep(bucket.Day)
 		wantInForce(t, n, rule, "", "1/hour; mode shadow")
 		if all := n.Overrides(); len(all) != 4 || !all[0].Ended.IsZero() || all[1].EndedBy != "alice" || all[2].Ended != all[2].Until {
-			t.Errorf("%+v", all)
+			t.Errorf("Overrides() = %+v, want 4: the first in force, the second ended by alice, the third expired", all)
 		}
 		time.Sleep(bucket.Week)
 		if all := n.Overrides(); len(all) != 1 {
-			t.Errorf("after a week: %+v", all)
+			t.Errorf("Overrides() after a week = %+v, want only one", all)
 		}
 	})
 }
@@ -180,11 +181,11 @@ func TestInvalidOverrides(t *testing.T) {
 		"Note has 201 b": {Rule: "api", Change: "5/hour", Until: soon, By: "a", Note: strings.Repeat("n", 201)},
 	} {
 		if _, err := n.Override(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%+v: %v, want %q", o, err, says)
+			t.Errorf("Override(%+v) = %v, want an error containing %q", o, err, says)
 		}
 	}
 	if _, err := n.EndOverride(t.Context(), "17", "a"); !errors.Is(err, ErrUnknownOverride) || len(n.Overrides()) > 0 {
-		t.Errorf("%v, %+v", err, n.Overrides())
+		t.Errorf("EndOverride(17) = %v, Overrides() = %+v; want ErrUnknownOverride and none", err, n.Overrides())
 	}
 }
 
@@ -200,10 +201,10 @@ func TestPlansInMetricsAndTopKeys(t *testing.T) {
 	_, _ = n.Adjust(t.Context(), gold, spent.Key("carol"), 99)
 	want := []TopKeys{{"api", []TopKey{{free, "acme", false, 50, 0}, {gold, "carol", false, 7, 0}}, []TopKey{{free, "acme", false, 1, 0}}}}
 	if got := n.TopKeys(); fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("TopKeys() = %v, want %v", got, want)
 	}
 	if m := n.Metrics().Decisions; len(m) != 3 || m[0].Rule != "api@free" || m[2].Rule != "api@gold" {
-		t.Errorf("%+v", m)
+		t.Errorf("Metrics().Decisions = %+v, want 3 counts, from api@free to api@gold", m)
 	}
 }
 
@@ -232,7 +233,7 @@ func TestExemptKeyHasItsOwnPath(t *testing.T) {
 	mustOverride(t, n, Override{Change: "mode off"})
 	take(t, n, rule, "monitor", 1, true, 5)
 	if m := n.Metrics().Decisions; len(m) != 2 || m[0].Path != bucket.PathOff || m[1].Path != bucket.PathExempt {
-		t.Errorf("%+v", m)
+		t.Errorf("Metrics().Decisions = %+v, want PathOff and PathExempt", m)
 	}
 }
 
@@ -272,12 +273,12 @@ func TestRetryAfterEndsWithAStricterOverride(t *testing.T) {
 			take(t, n, rule, "acme", 60, true, 40)
 			mustOverride(t, n, Override{Rule: "api", Key: tt.key, Change: tt.change, Until: time.Now().Add(lasts)})
 			if d, _ := n.Take(t.Context(), rule, "acme", tt.tokens); d.RetryAfter != tt.want {
-				t.Errorf("%+v: RetryAfter is %v", tt, d.RetryAfter)
+				t.Errorf("%+v: Take().RetryAfter = %v, want %v", tt, d.RetryAfter, tt.want)
 			}
 			time.Sleep(lasts)
 			synctest.Wait()
 			if d, _ := n.Take(t.Context(), rule, "acme", tt.tokens); d.Allowed != (tt.want == lasts) {
-				t.Errorf("%+v: afterwards %+v", tt, d)
+				t.Errorf("%+v: Take() after the override expired = %+v, want allowed: %t", tt, d, tt.want == lasts)
 			}
 		})
 	}

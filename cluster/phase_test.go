@@ -78,7 +78,7 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 	}
 	<-n.life.before[p].Done()
 	if want := p == ready || p == failed; n.Ready() != want {
-		t.Errorf("Ready is %t", !want)
+		t.Errorf("Ready() = %t, want %t", !want, want)
 	}
 
 	began := time.Now()
@@ -87,7 +87,7 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 	}
 	running.Wait()
 	if err := n.Close(); err != nil {
-		t.Errorf("Close: %v", err)
+		t.Errorf("Close() = %v, want nil", err)
 	}
 	if took := time.Since(began); took > promise.CloseTimeout {
 		t.Errorf("the calls and Close took %v", took)
@@ -128,7 +128,7 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 	node := reflect.ValueOf(n)
 	for i := range node.NumMethod() {
 		name, method := node.Type().Method(i).Name, node.Method(i)
-		if name == "Close" || name == "Format" { // Format is String
+		if name == "Close" || name == "Format" { // Format only calls String
 			continue
 		}
 		for j, limits := range slices.Repeat([]string{"100/hour", "100/hour; slack 10", "2 concurrent"}, 3) {
@@ -178,7 +178,7 @@ func arguments(t *testing.T, function reflect.Type, values ...any) (args []refle
 func checkError(t *testing.T, method string, err error) {
 	expected := []error{nil, bucket.ErrClosed, bucket.ErrNoOwner, bucket.ErrNotRateLimit, bucket.ErrNotConcurrencyLimit, ErrUnknownOverride}
 	if !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
-		t.Errorf("%s: %v", method, err)
+		t.Errorf("%s() = %v, want one of %v", method, err, expected)
 	}
 }
 

@@ -51,7 +51,7 @@ func TestReceiptChangesOnlyItsOwnBuckets(t *testing.T) {
 			take(t, n, api, "alice", 0, true, 14)
 			for range 10 {
 				if own, foreign := n.Refund(ctx, d.Receipt), other.Refund(ctx, d.Receipt); own != nil || !errors.Is(foreign, bucket.ErrBadReceipt) {
-					t.Errorf("%s: %v, and at another node %v", source, own, foreign)
+					t.Errorf("%s: Refund() = %v, and %v at another node; want nil and ErrBadReceipt", source, own, foreign)
 				}
 			}
 			for _, b := range bystanders {
@@ -78,10 +78,10 @@ func TestCostIsChargedAfterAHangUp(t *testing.T) {
 func TestZeroReceipt(t *testing.T) {
 	n := start(t, Config{})
 	if _, err := n.Settle(t.Context(), bucket.Receipt{}, 1); !errors.Is(err, bucket.ErrBadReceipt) {
-		t.Errorf("Settle: %v", err)
+		t.Errorf("Settle(zero Receipt) = %v, want ErrBadReceipt", err)
 	}
 	if err := n.Refund(t.Context(), bucket.Receipt{}); err != nil {
-		t.Errorf("Refund: %v", err)
+		t.Errorf("Refund(zero Receipt) = %v, want nil", err)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestZeroReceipt(t *testing.T) {
 func TestDecisionPrintsNoKey(t *testing.T) {
 	d, err := start(t, Config{}).Take(t.Context(), bucket.MustRule("api", "1/day"), "sk-secret", 1)
 	if text := fmt.Sprintf("%v %+v %#v", d, d, d); err != nil || strings.Contains(text, "sk-secret") {
-		t.Errorf("%s, %v", text, err)
+		t.Errorf("Take() = %s, %v; want a decision that doesn't print the key", text, err)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestAdjustGivesBackAtMostWhatIsUsed(t *testing.T) {
 			time.Sleep(time.Second)
 			for _, step := range []struct{ tokens, left int64 }{{-1, 7}, {-100, 10}, {-1 << 63, 10}} {
 				if d, err := n.Adjust(t.Context(), rule, "alice", step.tokens); err != nil || d.Remaining != step.left {
-					t.Errorf("%s: Adjust(%d): %+v, %v", algorithm, step.tokens, d, err)
+					t.Errorf("%s: Adjust(%d) = %+v, %v; want %d remaining", algorithm, step.tokens, d, err, step.left)
 				}
 			}
 			take(t, n, rule, "alice", 10, true, 0)
@@ -117,7 +117,7 @@ func TestWaitReturnsNoDelay(t *testing.T) {
 			n, rule, began := start(t, Config{}), bucket.MustRule("api", "1/second "+algorithm), time.Now()
 			for range 3 {
 				if d, err := n.Wait(t.Context(), rule, "alice", 1); err != nil || d.Delay != 0 {
-					t.Errorf("%s: %+v, %v", algorithm, d, err)
+					t.Errorf("%s: Wait() = %+v, %v; want no Delay", algorithm, d, err)
 				}
 			}
 			if waited := time.Since(began); waited < 2*time.Second {
@@ -146,6 +146,6 @@ func TestAcquireWaitShowsFreeSlots(t *testing.T) {
 	release, d, err := start(t, Config{}).AcquireWait(t.Context(), bucket.MustRule("jobs", "5 concurrent"), "alice")
 	defer release()
 	if err != nil || !d.Allowed || d.Remaining != 4 {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("AcquireWait() = %+v, %v; want allowed with 4 remaining", d, err)
 	}
 }

@@ -30,7 +30,7 @@ func saveAndRestore(b *testing.B, keys int) {
 		key := strconv.Itoa(i * 7919 % keys)
 		began := time.Now()
 		if d, err := node.Take(b.Context(), rule, key, 1); err != nil || !d.Allowed {
-			b.Fatal(d, err)
+			b.Fatalf("Take(%q) = %+v, %v; want allowed", key, d, err)
 		}
 		return time.Since(began)
 	}
@@ -56,7 +56,7 @@ func saveAndRestore(b *testing.B, keys int) {
 	b.ReportMetric(float64(time.Since(began))/1e6, "ms/load")
 	b.ReportMetric(float64(size(b, string(dir)))/1e6, "MB")
 	if n := node.Metrics().Buckets.Buckets; n != keys {
-		b.Errorf("%d buckets restored", n)
+		b.Errorf("%d buckets restored, want %d", n, keys)
 	}
 	_ = node.Close()
 }

@@ -47,22 +47,22 @@ func TestPlantedFiles(t *testing.T) {
 			for _, allowed := range []bool{true, false} {
 				n := startSaving(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, dir)
 				if d, err := n.Take(t.Context(), rule, "alice", 1); d.Allowed != allowed || err != nil {
-					t.Errorf("%+v, %v", d, err)
+					t.Errorf("Take() = %+v, %v; want allowed: %t", d, err, allowed)
 				}
 				if err := n.Close(); err != nil {
 					t.Error(err)
 				}
 				if m := n.Metrics().Snapshots; m.Unusable != 1 || m.Errors != 0 {
-					t.Errorf("%+v", m)
+					t.Errorf("Metrics().Snapshots = %+v, want 1 unusable and no errors", m)
 				}
 			}
 			// Only a small regular file is read at all.
 			if wasRead := strings.Contains(log.String(), "is not a snapshot"); wasRead != (name == "a hard link") || !strings.Contains(log.String(), snapshot) {
-				t.Errorf("the log:\n%s", &log)
+				t.Errorf("the log should name %s, and show that it was read only if it is a hard link:\n%s", snapshot, &log)
 			}
 			files, _ := filepath.Glob(outside + "*")
 			if text, _ := os.ReadFile(outside); string(text) != precious || len(files) != 1 {
-				t.Errorf("outside of the directory: %q in %q", text, files)
+				t.Errorf("outside of the directory: %q in %q, want one unchanged file", text, files)
 			}
 		})
 	}
@@ -74,7 +74,7 @@ func TestDirTakesNoPaths(t *testing.T) {
 		_, loadErr := dir.Load(t.Context(), name)
 		for _, err := range []error{loadErr, dir.Save(t.Context(), name, nil), dir.Delete(t.Context(), name)} {
 			if !errors.Is(err, os.ErrInvalid) {
-				t.Errorf("%q: %v", name, err)
+				t.Errorf("Load, Save or Delete(%q) = %v, want ErrInvalid", name, err)
 			}
 		}
 	}

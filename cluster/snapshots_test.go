@@ -28,12 +28,12 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 	rule, key := bucket.MustRule("secret rule", "10/day"), "alice@example.com"
 	n := startSaving(t, Config{}, dir)
 	if d, err := n.Take(t.Context(), rule, key, 10); !d.Allowed || err != nil {
-		t.Fatal(d, err)
+		t.Fatalf("Take(10) = %+v, %v; want allowed", d, err)
 	}
 	_ = n.Close()
 	files, _ := filepath.Glob(filepath.Join(dir, "*"))
 	if len(files) < 2 {
-		t.Fatalf("files: %q", files)
+		t.Fatalf("files after Close = %q, want at least 2", files)
 	}
 	for _, file := range files {
 		data, err := os.ReadFile(file)
@@ -65,10 +65,10 @@ func TestChangedSettingsResetNoQuota(t *testing.T) {
 		n, err := Start(t.Context(), c)
 		if err == nil {
 			_ = n.Close()
-			t.Fatalf("%v starts", c)
+			t.Fatalf("Start(%v) succeeded, want an error", c)
 		}
 		if !strings.Contains(err.Error(), "the content of shoal-secret") {
-			t.Errorf("%v: %v", c, err)
+			t.Errorf("Start(%v) = %v, want an error that mentions the content of shoal-secret", c, err)
 		}
 	}
 
@@ -77,7 +77,7 @@ func TestChangedSettingsResetNoQuota(t *testing.T) {
 		t.Fatal(err)
 	}
 	if usage, err := n.Usage(t.Context(), rule, "alice"); err != nil || usage.Limits[0].Used != 7 {
-		t.Errorf("after the remedy: %+v, %v", usage, err)
+		t.Errorf("Usage() after the remedy = %+v, %v; want 7 used", usage, err)
 	}
 }
 
@@ -97,11 +97,11 @@ func TestDirRemovesPartsOfFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names, err := dir.List(t.Context()); len(names) != 1 || names[0] != "a" || err != nil {
-		t.Errorf("names %q, %v", names, err)
+		t.Errorf("List() = %q, %v; want only a", names, err)
 	}
 	files, _ := os.ReadDir(string(dir))
 	if len(files) != 2 { // a, and the new part
-		t.Errorf("files: %v", files)
+		t.Errorf("files after List = %v, want a and the new incomplete file", files)
 	}
 	for range 2 {
 		if err := dir.Delete(t.Context(), "a"); err != nil {

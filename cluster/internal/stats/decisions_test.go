@@ -18,7 +18,7 @@ func TestDecisionsAreSorted(t *testing.T) {
 		d.Add(c.Rule, store.Digest{Lo: uint64(i)}, c.Path, c.Outcome)
 	}
 	if got := d.List(); !slices.Equal(got, want) {
-		t.Errorf("got  %v\nwant %v", got, want)
+		t.Errorf("List() = %v, want %v", got, want)
 	}
 }
 
@@ -37,11 +37,11 @@ func TestDecisionsOfManyRules(t *testing.T) {
 	callers.Wait()
 	list := d.List()
 	if len(list) != maxRules+1 || list[0] != (Count{"", 1, 1, 4 * (names - maxRules)}) {
-		t.Fatalf("%d counts, and the first is %+v", len(list), list[0])
+		t.Fatalf("List() has %d counts, starting with %+v; want %d, starting with %d decisions of unnamed rules", len(list), list[0], maxRules+1, 4*(names-maxRules))
 	}
 	for _, c := range list[1:] {
 		if c.Count != 4 {
-			t.Errorf("%+v, want 4", c)
+			t.Errorf("List() contains %+v, want Count 4", c)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestFurtherRulesAreFree(t *testing.T) {
 		}
 	})
 	if counts := len(d.List()); allocations > 0 || counts != maxRules+1 {
-		t.Errorf("%v allocations, %d counts", allocations, counts)
+		t.Errorf("Add() made %v allocations and %d counts, want 0 and %d", allocations, counts, maxRules+1)
 	}
 }
 

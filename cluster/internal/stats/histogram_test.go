@@ -12,6 +12,6 @@ func TestHistogram(t *testing.T) {
 	}
 	bounds, counts, sum := h.Read()
 	if !slices.Equal(bounds, []int64{10, 20}) || !slices.Equal(counts, []int64{2, 2, 2}) || sum != 162 {
-		t.Errorf("bounds %v, counts %v, sum %d", bounds, counts, sum)
+		t.Errorf("Read() = %v, %v, %d; want [10 20], [2 2 2], 162", bounds, counts, sum)
 	}
 }

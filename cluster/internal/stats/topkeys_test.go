@@ -33,7 +33,7 @@ func TestTopKeysInAFlood(t *testing.T) {
 	}
 	const want = "[{api [{0 alice false 1 0}] []} {login [{0 bob false 1 0}] [{0 mallory false 1250 0} {0 trudy false 1000 0}]}]"
 	if got := fmt.Sprint(top.List(1)); got != want {
-		t.Error(got)
+		t.Errorf("List() = %s, want %s", got, want)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestTopKeysAreHalved(t *testing.T) {
 	add(top, "api", Used, "bob", 4)
 	for i, want := range []string{"[{0 alice false 8 0} {0 bob false 4 0}]", "[{0 alice false 1 0}]", "[]"} {
 		if got := fmt.Sprint(top.List(1 + clock.Instant(3*i)*clock.Instant(Used.halfLife()))[0].Used); got != want {
-			t.Errorf("after %d halvings: %s", 3*i, got)
+			t.Errorf("Used after %d halvings = %s, want %s", 3*i, got, want)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestTopKeysAreBounded(t *testing.T) {
 	}
 	all := top.List(1)
 	if k := all[0].Used[0]; len(all) != maxTopRules || len(k.Key) != maxKeyBytes || !k.Truncated || k.Count != math.MaxInt64 || off.List(1) != nil {
-		t.Errorf("%d rules, %+v; without places %v", len(all), k, off.List(1))
+		t.Errorf("List() has %d rules and the key %+v, and is %v with Size 0; want %d rules, a truncated key with Count MaxInt64, and nil", len(all), k, off.List(1), maxTopRules)
 	}
 }
 
@@ -65,6 +65,6 @@ func TestBothListsHaveTheLastRule(t *testing.T) {
 	top.Add("api", Used, store.Digest{Hi: 1}, TopKey[string]{Rule: "gold", Count: 1}, 0)
 	top.Add("api", Denied, store.Digest{Hi: 1}, TopKey[string]{Rule: "free", Count: 1}, 0)
 	if lists := top.List(0)[0]; lists.Used[0].Rule != "free" || lists.Denied[0].Rule != "free" {
-		t.Errorf("%+v", lists)
+		t.Errorf("List()[0] = %+v, want the rule free in both lists", lists)
 	}
 }

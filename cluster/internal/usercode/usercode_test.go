@@ -26,7 +26,7 @@ func TestCallsThatWereGivenUpStillCount(t *testing.T) {
 		close(repaired)
 		synctest.Wait()
 		if err := call("a"); err != nil || len(calls.bySubject) > 0 {
-			t.Errorf("after the repair: %v, %v", err, calls.bySubject)
+			t.Errorf("Call() after the repair = %v, with running calls %v; want nil and none", err, calls.bySubject)
 		}
 	})
 }
@@ -35,6 +35,6 @@ func TestPanicIsAnError(t *testing.T) {
 	calls := &Calls{Max: 1}
 	r := Call(t.Context(), calls, "", func(context.Context) (int, error) { panic("broken") })
 	if r.Err == nil || !strings.Contains(r.Err.Error(), "broken") || calls.IsFull() {
-		t.Errorf("%v, and IsFull is %v", r.Err, calls.IsFull())
+		t.Errorf("Call() = %v, then IsFull() = %v; want the panic as an error, and false", r.Err, calls.IsFull())
 	}
 }
