@@ -7,7 +7,7 @@ package cluster
 //	 3. slots.Table.mu                 running and waiting requests
 //	 4. transport.pairAnswers.mu       one asker's cached answers; held during a decision
 //	 5. ownership.chargeQueue.mu       held while deciding from a copy
-//	 6. store.changeCopies.mu          the buffers for copies
+//	 6. store.copyBuffers.mu           the buffers for copies
 //	 7. transport.Peer.mu, membership.Membership.mu, membership.memberTable.mu; one at a time
 //	 8. clock.Timeline.mu              see below
 //	 9. store.shard.mu                 buckets; one shard at a time
