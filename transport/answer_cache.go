@@ -25,50 +25,51 @@ import (
 type AnswerCache struct {
 	mu     sync.Mutex
 	pairs  map[pair]*pairAnswers
-	growth atomic.Int64 // of all pairs, in answers
+	growth atomic.Int64 // cells added by grow, summed over all pairs
 }
 
 // pair is the common part of the IDs of all requests from one replica to another.
 type pair struct{ asker, first uint64 }
 
 const (
-	answersPerPair = 2048 // answers
-	pageSize       = 64   // answers
-	// In an overload the answers of a pair can grow to maxSize, and all pairs by maxGrowth, or
-	// 16 MB.
+	answersPerPair = 2048 // initial number of cells
+	pageSize       = 64   // cells per page
+	// In an overload, a pair can grow to maxAnswersPerPair cells. All pairs together can add
+	// maxGrowth cells, or 16 MB.
 	maxSize, maxGrowth = 1 << 15, 1 << 18
 
 	// maxPairs bounds the memory, to 128 MB in the worst case.
 	maxPairs = 1024
-	// MaxReportDelay is how long after a decision a report about the same request is expected. Older
-	// answers don't move with their partition, and may be evicted.
+	// MaxReportDelay is how long after a decision a report about the same request is expected.
+	// Older answers don't move with their partition, and may be evicted.
 	MaxReportDelay = time.Minute
-	// maxAppend bounds the answers that Append adds. Each takes less than 100 bytes.
+	// maxTransferredAnswers bounds the answers that Append adds. Each takes less than 100 bytes.
 	maxAppend = 10_000
 )
 
-// pairAnswers has the last answers for one pair. The answer to a request has the place
-// ID.Counter % size().
+// pairAnswers is a ring buffer of the latest answers for one pair. The answer to a request is
+// stored at index ID.Counter % size().
 type pairAnswers struct {
-	used   clock.Instant // belongs to AnswerCache.mu
-	growth atomic.Int64  // in answers
+	used   clock.Instant // guarded by AnswerCache.mu
+	growth atomic.Int64  // cells added by grow
 
 	mu    sync.Mutex
-	pages []*[pageSize]cachedAnswer // each is made at its first use
-	// evictedRefund is the highest counter of an evicted refund that came as a request.
+	pages []*[pageSize]cachedAnswer // each page is allocated on first use
+	// evictedRefund is the highest counter of a refund request whose answer was evicted. Refunds
+	// that arrived in a report are ignored.
 	evictedRefund uint64
 }
 
 // cachedAnswer is the answer to one request.
 type cachedAnswer struct {
-	counter   uint64 // 0 means an empty place
-	tokens    int64  // that were charged. They stay after Cancel, so that no report charges them again
+	counter   uint64 // the request's ID.Counter; 0 in an empty cell
+	tokens    int64  // tokens charged; kept after Cancel, so that no report charges them again
 	decided   clock.Instant
 	answer    encodedAnswer
 	partition uint16
 }
 
-// lock returns the locked answers of a pair.
+// lock locks and returns the answers of a pair. The caller must unlock their mu.
 func (a *AnswerCache) lock(p pair, now clock.Instant) *pairAnswers {
 	pa := a.answersOf(p, now)
 	pa.mu.Lock()
@@ -114,11 +115,11 @@ func (a *AnswerCache) drop(p pair) {
 	delete(a.pairs, p)
 }
 
-// size returns the number of places. pa.mu is held.
+// size returns the number of cells. pa.mu is held.
 func (pa *pairAnswers) size() uint64 { return uint64(len(pa.pages)) * pageSize }
 
-// grow doubles the places of a pair if the answer to a request would evict one that is still
-// needed. timeLeft is how long the asker waits for this request. pa.mu is held.
+// grow doubles the cells of a pair if the answer to a request would evict one that is still needed.
+// timeLeft is how long the asker waits for this request. pa.mu is held.
 //
 // The starved A waits 10 s for B, then decides without B, and its report takes seconds too. By then
 // A has sent thousands of other requests, but B must still know that it has charged this one.
@@ -136,8 +137,9 @@ func (a *AnswerCache) grow(pa *pairAnswers, counter uint64, timeLeft time.Durati
 	}
 	a.growth.Add(size)
 	pa.growth.Add(size)
-	// Request 4097 has evicted 2049, whose place is in the new half. If that place were empty, a late
-	// report about 2049 would take it for a request that never came. So both halves get all answers.
+	// Request 4097 has evicted 2049, whose cell is in the new half. If that cell were empty, a late
+	// report about 2049 would take it for a request that never came. So both halves get all
+	// answers.
 	for _, page := range pa.pages {
 		if page != nil {
 			page = new(*page)
@@ -146,7 +148,7 @@ func (a *AnswerCache) grow(pa *pairAnswers, counter uint64, timeLeft time.Durati
 	}
 }
 
-// find returns the answer to the request with a counter, or nil. pa.mu is held.
+// find returns the answer to the request with the given counter, or nil. pa.mu is held.
 func (pa *pairAnswers) find(counter uint64) *cachedAnswer {
 	i := counter % pa.size()
 	page := pa.pages[i/pageSize]
@@ -156,7 +158,7 @@ func (pa *pairAnswers) find(counter uint64) *cachedAnswer {
 	return &page[i%pageSize]
 }
 
-// remember stores an answer, unless a later request has taken its place. pa.mu is held.
+// remember stores an answer, unless a later request has taken its cell. pa.mu is held.
 //
 // One request can have two answers: the owner B denies it too late, while the standby C admits it
 // and reports the charge. The answer with the larger charge stays, because B's bucket now has that
@@ -171,14 +173,15 @@ func (pa *pairAnswers) remember(cached *cachedAnswer) {
 	}
 }
 
-// recordEviction must precede the overwriting of an answer. pa.mu is held.
+// recordEviction updates evictedRefund. Call it before overwriting cached. pa.mu is held.
 func (pa *pairAnswers) recordEviction(cached *cachedAnswer) {
 	if isRefundRequest := cached.tokens < 0 && !cached.answer.isDegraded(); isRefundRequest {
 		pa.evictedRefund = max(pa.evictedRefund, cached.counter)
 	}
 }
 
-// cell returns the place for the answer to a request. pa.mu is held.
+// cell returns the cell for the given counter, and allocates its page if necessary. The cell may
+// hold another request's answer. pa.mu is held.
 func (pa *pairAnswers) cell(counter uint64) *cachedAnswer {
 	i := counter % pa.size()
 	page := &pa.pages[i/pageSize]
@@ -188,15 +191,15 @@ func (pa *pairAnswers) cell(counter uint64) *cachedAnswer {
 	return &(*page)[i%pageSize]
 }
 
-// Cancel replaces the answer to a request by a tombstone, so that the request costs only kept of
-// its tokens. Replica A has given up on the request and has told the owner so, but A's message can
-// overtake the request. The result is the same in any order of arrival:
+// Cancel replaces the answer to a request with a tombstone, and lowers the request's cost from
+// tokens to kept. Replica A has given up on the request and has told the owner so, but A's message
+// can overtake the request. The result is the same in any order of arrival:
 //
 //   - The charge came first: Cancel returns it, once, and the caller refunds the excess.
 //   - The request comes later: it is answered as expired, and charges nothing.
 //   - A standby's report comes later: it charges the part of kept that is still unpaid.
 //
-// ok is false if the answer is forgotten.
+// ok is false if the answer was already evicted.
 func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock.Instant) (charge limit.Receipt, ok bool) {
 	pa := a.lock(pair{id.Asker, id.First}, now)
 	defer pa.mu.Unlock()
@@ -207,8 +210,9 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	if known.counter == id.Counter {
 		charged, delay := known.answer.charge()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
-		// The standby C has admitted the request, and decided is only when its report arrived. Taken
-		// as exact, that time could put the refund into the wrong window. HasMoved allows for that.
+		// The standby C has admitted the request, and known.decided is only when its report
+		// arrived. Taken as exact, that time could put the refund into the wrong window. HasMoved
+		// allows for that.
 		charge.HasMoved = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)
@@ -217,8 +221,8 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	return charge, true
 }
 
-// MayHaveForgottenRefund reports whether a request may have been a refund that this replica has
-// made, and whose answer it has evicted since.
+// MayHaveForgottenRefund reports whether a request may have been a refund that this replica
+// applied, and whose answer it has since evicted.
 func (a *AnswerCache) MayHaveForgottenRefund(id ID, now clock.Instant) bool {
 	pa := a.lock(pair{id.Asker, id.First}, now)
 	defer pa.mu.Unlock()
@@ -242,8 +246,8 @@ func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 	return 0, false
 }
 
-// Remember keeps the answer to a request that was decided or charged outside of the Server. The
-// result is the earlier charge of the request, or 0. From now on the Server repeats the answer.
+// Remember caches the answer to a request that was decided or charged outside of the Server. It
+// returns the earlier charge of the request, or 0. From now on the Server repeats the answer.
 func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verdict, now clock.Instant) (earlier int64) {
 	cached := cachedAnswer{counter: id.Counter, tokens: tokens, decided: now, partition: uint16(partition)}
 	cached.answer.encode(&Answer{Verdict: *v})
@@ -260,7 +264,7 @@ func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verd
 // then hands the partition to A, together with its answers. If A now decided its pending request
 // again, the key would pay twice.
 //
-// So v gets the remembered answer if there is one. Otherwise decide writes a decision to v, or
+// So Once sets v to the cached answer if there is one. Otherwise decide writes a decision to v, or
 // returns false. decide is called under a lock, like Handler.Decide.
 func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.Verdict, decide func() bool) bool {
 	if id == (ID{}) {
@@ -284,8 +288,8 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	return true
 }
 
-// Append appends the answers about a partition that the next owner may need to b, as
-// CachedAnswers of up to 1 MiB. The result has every charge that was made before the call.
+// Append appends to b the answers that a partition's next owner may need, encoded as CachedAnswers
+// of up to 1 MiB. It sees every charge that was made before the call.
 func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte {
 	a.mu.Lock()
 	pairs := maps.Clone(a.pairs)
@@ -305,7 +309,7 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 	return pb.Append(b, &list)
 }
 
-// about returns the answers about a partition for which a report may still come.
+// forPartition returns a partition's answers for which a report may still come.
 func (pa *pairAnswers) about(partition int, now clock.Instant) (answers []cachedAnswer) {
 	pa.mu.Lock()
 	defer pa.mu.Unlock()
@@ -329,8 +333,8 @@ func (pa *pairAnswers) about(partition int, now clock.Instant) (answers []cached
 	return answers
 }
 
-// Merge adds the result of Append at the previous owner. It skips unreadable answers, and the error
-// is an unreadable.Items.
+// Merge adds the answers that the previous owner encoded with Append. It skips unreadable answers,
+// and reports them in an error of type unreadable.Items.
 func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 	var list pb.CachedAnswers
 	skipped := pb.ReadList(b, &list)
@@ -341,8 +345,9 @@ func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 		}
 		cached := cachedAnswer{counter: w.Id.GetCounter(), tokens: w.Tokens, decided: now.Add(time.Duration(w.Decided)), partition: uint16(partition)}
 		copy(cached.answer[:], w.Answer)
-		// Date the pair by its answer, and not by the transfer. Otherwise the pair of a replica
-		// that has left would look fresh after every transfer, and wouldn't be evicted.
+		// Mark the pair as used at the time of the decision, not of the transfer. Otherwise the
+		// pair of a replica that has left would look fresh after every transfer, and wouldn't be
+		// evicted.
 		pa := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(cached.decided, now))
 		pa.remember(&cached)
 		pa.mu.Unlock()

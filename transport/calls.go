@@ -16,7 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// maxCall is the largest payload of a call, and of the answer to a call, in bytes.
+// maxCallBytes is the largest payload of a call, and of the answer to a call, in bytes.
 const maxCall = 64 << 20
 
 var errTooBig = errors.New("transport: call too big")
@@ -25,13 +25,14 @@ const (
 	callHeader   = 3 // version, kind of the frame, kind of the call
 	maxCallFrame = envelopeBytes + callHeader + maxCall
 
-	// An unused connection for calls closes after callsIdle. A connection opens within callsDialTimeout,
-	// but a call may wait less.
+	// An unused connection for calls closes after callsIdleTimeout. A connection opens within
+	// callsDialTimeout, but a call may wait less.
 	callsIdle        = time.Minute
 	callsDialTimeout = 3 * time.Second
-	// A connection on which no call was answered for callsSilence is opened again.
+	// A connection on which no call was answered for callsSilenceTimeout is reopened.
 	callsSilence = 5 * time.Second
-	// An unused stream closes after callStreamIdle. Only then the connection counts as unused.
+	// An unused stream closes after callStreamIdleTimeout. Only then does the connection's idle
+	// timeout start.
 	callStreamIdle = 10 * time.Second
 )
 
@@ -51,13 +52,13 @@ func readCall(b []byte, frameKind uint8) (version, kind uint8, payload []byte, e
 	return f[0], f[2], f[callHeader:], nil
 }
 
-// Call sends a payload of a kind (CallKind in shoal.proto) to the peer's Handler and returns the
-// answer. Payload and answer have at most 64 MiB. Calls have a connection of their own, so requests
-// don't wait for them. The server handles 32 calls of a peer at a time.
+// Call sends a payload of the given kind (CallKind in shoal.proto) to the peer's Handler and
+// returns the answer. Payload and answer are each limited to 64 MiB. Calls have a connection of
+// their own, so requests don't wait for them. The server handles 32 calls of a peer at a time.
 //
-// Call waits as long as ctx allows, also for a silent peer. Unless the payload is too big, the
+// Call waits as long as ctx allows, even for a silent peer. Unless the payload is too big, the
 // error wraps ErrClosed, ErrUnavailable, ErrDeadline or the error of ctx, or has the text of the
-// Handler's error. Then the Handler may or may not have handled the call.
+// Handler's error. After an error, the Handler may or may not have handled the call.
 func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
 	if len(payload) > maxCall {
 		return nil, fmt.Errorf("%w: %d bytes of at most %d", errTooBig, len(payload), maxCall)
@@ -111,13 +112,13 @@ func (c *connection) recordSilence(began, now clock.Instant, limit time.Duration
 	c.hangUp()
 }
 
-// callStream carries one call after the other. A new stream costs more than a small call, and an
-// owner calls each standby ten times a second.
+// callStream is a stream that is reused for consecutive calls. A new stream costs more than a small
+// call, and an owner calls each standby ten times a second.
 type callStream struct {
 	grpc.ClientStream // nil before the first call
 	ctx               context.Context
 	close             context.CancelFunc
-	idle              *time.Timer // closes the stream while it is the spare one
+	idle              *time.Timer // closes the stream if it stays unused
 }
 
 // takeCallStream returns the stream of the last call, or a new stream.
@@ -133,7 +134,7 @@ func (p *Peer) takeCallStream() *callStream {
 	return s
 }
 
-// keepCallStream keeps a stream for the next call, in place of any other.
+// keepCallStream saves s for the next call, and closes any stream saved earlier.
 func (p *Peer) keepCallStream(s *callStream) {
 	s.idle = time.AfterFunc(callStreamIdle, s.close)
 	if other := p.spare.Swap(s); other != nil {
@@ -143,7 +144,7 @@ func (p *Peer) keepCallStream(s *callStream) {
 }
 
 // callOver sends a call, and waits for the answer. If the stream has broken since the last call,
-// nothing is sent, and a new stream takes the call.
+// nothing is sent, and the call is retried on a new stream.
 func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []byte) (answer mem.Buffer, err error) {
 	if s.ClientStream != nil {
 		if answer, isSent, err := s.call(p.config.Version, kind, payload); isSent {
@@ -158,7 +159,8 @@ func (p *Peer) callOver(s *callStream, conn *connection, kind uint8, payload []b
 	return answer, err
 }
 
-// call makes one attempt. If nothing was sent, RecvMsg returns the reason and frees the stream.
+// call sends one call and reads its answer. If the send fails, RecvMsg returns the reason and frees
+// the stream.
 func (s *callStream) call(version, kind uint8, payload []byte) (answer mem.Buffer, isSent bool, err error) {
 	isSent = s.SendMsg(callFrame(version, kindCall, kind, payload)) == nil
 	var m message
@@ -190,7 +192,7 @@ func (p *Peer) openCalls() {
 	}
 }
 
-// callError translates an error of gRPC.
+// callError converts a gRPC error to one of the errors that Call documents.
 func (p *Peer) callError(ctx context.Context, err error) error {
 	why := reason(err)
 	switch code := status.Code(err); {
@@ -206,7 +208,7 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %s", ErrUnavailable, why)
 }
 
-// call answers the calls of one stream. The first error ends the stream.
+// serveCalls answers the calls of one stream. The first error ends the stream.
 func (s *Server) call(stream grpc.ServerStream, from uint64) (err error) {
 	for err == nil {
 		err = s.answerCall(stream, from)

@@ -11,7 +11,7 @@ import (
 // second.
 const delayWindow = 10 * time.Second
 
-// driftRatio is the time in which two clocks drift apart by one unit at most.
+// driftRatio bounds clock drift: two clocks diverge by at most 1/driftRatio of the elapsed time.
 const driftRatio = 5000
 
 // delayMeter estimates how long a frame was delayed on the way: in a queue, in the buffers of a
@@ -25,8 +25,8 @@ const driftRatio = 5000
 // Windows are measured on the sender's clock, so frames that were held up for long are still
 // compared with those before them. The first frame of a stream always counts as undelayed.
 type delayMeter struct {
-	fastest, before time.Duration // receiver's minus sender's clock, in this window and the last
-	start           clock.Instant // of this window, on the sender's clock
+	fastest, before time.Duration // smallest arrival minus departure in this window and the previous one
+	start           clock.Instant // start of this window, on the sender's clock
 	started         bool
 }
 

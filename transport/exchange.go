@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// ID identifies a request, however often and by whatever way the request is sent. A request that
+// ID identifies a request, however often and by whatever route the request is sent. A request that
 // was never sent has the zero ID.
 type ID struct {
 	Asker   uint64 // the incarnation whose caller waits
@@ -36,14 +36,15 @@ type Exchange struct {
 	Hedged  bool
 	NoRelay bool // for Handler.Decide only: the owner was asked, so Decide must answer
 	Answer
-	Answered clock.Instant // when the Answer came, on the clock PeerConfig.Now
+	Answered clock.Instant // when the Answer arrived, according to PeerConfig.Now
 
-	waits bool               // a peer has the Exchange, and will send the answer to done
-	done  chan encodedAnswer // has room for the answer, so a peer never blocks
-	err   error              // with which the exchange has ended
+	waits bool               // a Peer owns the Exchange, and will send the answer to done
+	done  chan encodedAnswer // buffered, so a peer never blocks
+	err   error              // why the exchange failed, or nil
 }
 
-// Exchanges is a pool. The zero value is ready for use, and safe for concurrent use.
+// Exchanges is a pool of Exchange values. The zero value is ready for use, and safe for concurrent
+// use.
 type Exchanges struct{ pool sync.Pool }
 
 // Get returns an Exchange whose exported fields are zero.
@@ -54,8 +55,8 @@ func (p *Exchanges) Get() *Exchange {
 	return &Exchange{done: make(chan encodedAnswer, 1)}
 }
 
-// Put takes back an Exchange that is no longer used. An Exchange that still waits for an answer
-// stays with the peer, and then with the garbage collector.
+// Put returns ex to the pool. An Exchange that still awaits its answer is left to the garbage
+// collector, because the Peer may yet write to it.
 func (p *Exchanges) Put(ex *Exchange) {
 	if ex.waits {
 		return
@@ -83,7 +84,7 @@ func (ex *Exchange) answers() <-chan encodedAnswer {
 	return ex.done
 }
 
-// poll reads the answer if it is there.
+// poll reads the answer without blocking, and reports whether there was one.
 func (ex *Exchange) poll() bool {
 	select {
 	case e := <-ex.answers():
@@ -95,7 +96,7 @@ func (ex *Exchange) poll() bool {
 }
 
 // Await waits until one of two exchanges ends: by an answer, an error or its expiry. It reads all
-// answers that are there by then. The result is false if ctx ends or timeout fires first. An
+// answers that have arrived by then. It returns false if ctx ends or timeout fires first. An
 // exchange that is nil or isn't waiting is ignored.
 func Await(ctx context.Context, timeout <-chan time.Time, a, b *Exchange) bool {
 	hasEnded := true
@@ -109,7 +110,7 @@ func Await(ctx context.Context, timeout <-chan time.Time, a, b *Exchange) bool {
 	case <-timeout:
 		hasEnded = false
 	}
-	// If this goroutine woke up late, select chose at random among several events.
+	// Poll both exchanges: if several cases were ready, select chose one at random.
 	endedA, endedB := a.poll(), b.poll()
 	return hasEnded || endedA || endedB
 }

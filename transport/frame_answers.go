@@ -13,7 +13,7 @@ import (
 // requests with one frame of answers. That frame doesn't wait for requests that the server relays
 // to an owner: their answers follow, each in a frame of its own.
 const (
-	answersHeader = 5  // version, kind, count u16, 1 if the oldest unanswered frame is answered
+	answersHeader = 5  // version, kind, count u16, isReply u8
 	answerBytes   = 44 // number of the request u64, encodedAnswer
 
 	answersStart = envelopeBytes + answersHeader
@@ -23,15 +23,15 @@ const (
 // wait i64, reset i64, charged i64. Times are in nanoseconds.
 type encodedAnswer [answerBytes - 8]byte
 
-// reasonShift is the place of the reason of a denial in the flags of an answer.
+// reasonShift is the bit offset of the store.Reason in an answer's flags.
 const reasonShift = 4
 
 // The status of an answer.
 const (
 	statusDecided     = iota
-	statusNotOwner    // remaining is the incarnation that may be the owner, or 0
-	statusLate        // nothing was decided, for example because the time was over or the rule is unreadable
-	statusUnavailable // the peer can't be reached; never sent
+	statusNotOwner    // the "remaining" field holds the incarnation that may be the owner, or 0
+	statusLate        // nothing was decided, for example because the request expired or its rule is unreadable
+	statusUnavailable // the peer can't be reached, or it panicked while relaying
 )
 
 func (e *encodedAnswer) encode(a *Answer) {
@@ -49,7 +49,7 @@ func (e *encodedAnswer) encode(a *Answer) {
 	binary.BigEndian.PutUint64(e[28:], uint64(v.Charged))
 }
 
-// decode writes the answer to ex.Answer, or returns the error for which the answer stands.
+// decode writes the answer to ex.Answer, or returns the error that its status represents.
 func (e *encodedAnswer) decode(ex *Exchange) error {
 	ex.Answer = Answer{}
 	remaining := binary.BigEndian.Uint64(e[4:])
@@ -80,7 +80,7 @@ func (e *encodedAnswer) decode(ex *Exchange) error {
 	return nil
 }
 
-// charge returns the tokens that the answer has charged, and the time until their turn.
+// charge returns the tokens that the request was charged, and how long it had to wait for its turn.
 func (e *encodedAnswer) charge() (tokens int64, delay time.Duration) {
 	if isAllowed := e[0] == statusDecided && e[2] != 0; !isAllowed {
 		return 0, 0
@@ -90,12 +90,14 @@ func (e *encodedAnswer) charge() (tokens int64, delay time.Duration) {
 
 func (e *encodedAnswer) isDegraded() bool { return e[3]&flagDegraded != 0 }
 
-// appendAnswer appends an answer to a frame. The first answersStart bytes are for sealAnswers.
+// appendAnswer appends an answer to a frame. The first answersStart bytes are reserved for
+// sealAnswers.
 func appendAnswer(frame []byte, number uint64, e *encodedAnswer) []byte {
 	return append(binary.BigEndian.AppendUint64(frame, number), e[:]...)
 }
 
-// sealAnswers completes a frame. isReply says that the frame answers a frame of requests.
+// sealAnswers completes a frame. isReply is true for the reply to a frame of requests, and false
+// for a relayed answer that follows later.
 func sealAnswers(frame []byte, version uint8, isReply bool) {
 	f := frame[envelopeBytes:]
 	binary.BigEndian.PutUint16(f[2:], uint16((len(frame)-answersStart)/answerBytes))

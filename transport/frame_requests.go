@@ -11,23 +11,24 @@ import (
 	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
-// A frame of requests has a header and a record for each request. The rule follows the first
-// record with this rule. Details follow the record if the request isn't ordinary. An ordinary
-// request has this receiver as the first, less than 2^32 tokens, no receipt and no wait.
+// A frame of requests has a header and a record for each request. Each rule is encoded once, after
+// the first record that uses it. A record is followed by details if the request was first sent
+// under another number or to another replica, has 2^32 tokens or more, or has a receipt, a wait or
+// a block.
 const (
 	requestsHeader = 12 // version, kind, count u16, time of sending i64
 	requestBytes   = 40 // digest 16, expiry i64, number u64, tokens u32, rule u16, operation, flags
 	ruleHeader     = 2  // length u16
-	detailsBytes   = 64 // ID 24, tokens i64, receipt 16, the longest wait i64, the length of a block i64
+	detailsBytes   = 64 // ID 24, tokens i64, receipt 16, MaxWait i64, BlockFor i64
 
 	flagDetails  = 1 << 0
 	flagHedged   = 1 << 1
 	flagDegraded = 1 << 2 // only in an answer
 	flagAtMost   = 1 << 3
-	flagTurn     = 1 << 4 // of the receipt
+	flagTurn     = 1 << 4 // Receipt.IsTurn
 )
 
-// The size of a full frame, in requests, rules or bytes.
+// A frame is full when it reaches any of these limits.
 const (
 	maxRequests = 1000
 	maxRules    = 64
@@ -36,7 +37,7 @@ const (
 
 const maxRequestBytes = requestBytes + ruleHeader + limit.MaxRuleBytes + detailsBytes
 
-// maxLeft keeps sums of times within an int64.
+// maxTimeLeft caps the time until a request expires, so that sums of times can't overflow.
 const maxLeft = time.Hour
 
 // requestFrame is a frame of requests that is being written.
@@ -51,8 +52,8 @@ func newRequestFrame() *requestFrame {
 	return &requestFrame{buf: newBuffer(envelopeBytes + requestsHeader)}
 }
 
-// add appends a request, and reports whether the frame had room. The frame has the request's ID
-// only if hasID is set. Otherwise the ID follows from the number.
+// add appends a request, and reports whether the frame had room. The request's ID is always encoded
+// if hasID is set. Without an ID, the receiver derives it from the request number.
 func (f *requestFrame) add(w waiter, hasID bool) bool {
 	ex := w.call
 	rule := f.indexOf(ex.Request.Rule)
@@ -86,7 +87,7 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 	return true
 }
 
-// indexOf returns the place of a rule in the frame, or the next free place. Most frames have one
+// indexOf returns the index of r in f.rules, or len(f.rules) if r is new. Most frames have one
 // rule.
 func (f *requestFrame) indexOf(r *limit.Rule) int {
 	for i, known := range f.rules {
@@ -105,7 +106,7 @@ func appendDetails(b []byte, ex *Exchange) []byte {
 	return b
 }
 
-// seal completes the frame, which is sent at the time now.
+// seal fills in the frame's header, with now as the time of sending.
 func (f *requestFrame) seal(version uint8, now clock.Instant) {
 	b := *f.buf
 	binary.BigEndian.PutUint16(b[envelopeBytes+2:], uint16(f.count))
@@ -119,14 +120,14 @@ type requestReader struct {
 	decoded         ruleCache
 
 	count   int           // requests that are left in the frame
-	version uint8         // of the frame
+	version uint8         // version of the current frame
 	sent    clock.Instant // when the frame was sent, on the asker's clock
-	rest    []byte        // that has not been read
+	rest    []byte        // unread part of the frame
 	rules   []*limit.Rule
-	skipped unreadable.Items // the rules of the frame that are nil
+	skipped unreadable.Items // errors of the frame's unreadable rules, which are nil in rules
 }
 
-// begin reads the header of a frame.
+// readHeader reads the header of a frame.
 func (r *requestReader) begin(b []byte) error {
 	f, err := unseal(b, kindRequests, requestsHeader)
 	if err != nil {
@@ -142,9 +143,9 @@ func (r *requestReader) begin(b []byte) error {
 	return nil
 }
 
-// next reads the next request to ex. The answer must repeat the number. left is the time that the
-// asker had left when the frame was sent, at most maxLeft. The rule of the request is nil if it is
-// unreadable.
+// next reads the next request into ex. The answer must repeat the number. left is the time that the
+// asker had left when the frame was sent, at most maxTimeLeft. The rule of the request is nil if it
+// is unreadable.
 func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, err error) {
 	f, err := r.cut(requestBytes)
 	if err != nil {
@@ -176,7 +177,7 @@ func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, e
 	return number, min(left, maxLeft), nil
 }
 
-// cut returns the next n bytes of the frame.
+// readBytes consumes and returns the next n bytes of the frame.
 func (r *requestReader) cut(n int) ([]byte, error) {
 	if len(r.rest) < n {
 		return nil, malformed("%d bytes where %d must follow", len(r.rest), n)
@@ -186,7 +187,8 @@ func (r *requestReader) cut(n int) ([]byte, error) {
 	return f, nil
 }
 
-// rule returns the rule at a place, which may follow next in the frame.
+// rule returns the frame's rule with index i. On the first use of i, it reads the rule from the
+// frame.
 func (r *requestReader) rule(i int) (*limit.Rule, error) {
 	if i < len(r.rules) {
 		return r.rules[i], nil
@@ -203,7 +205,7 @@ func (r *requestReader) rule(i int) (*limit.Rule, error) {
 		return nil, err
 	}
 	rule, err := r.decoded.get(encoded)
-	r.skipped.Add(err) // such as a time zone that this replica lacks; the other requests are fine
+	r.skipped.Add(err) // skip only this rule, which may name a time zone that this replica lacks
 	r.rules = append(r.rules, rule)
 	return rule, nil
 }
@@ -225,7 +227,7 @@ func (r *requestReader) readDetails(ex *Exchange, isTurn bool) error {
 	return nil
 }
 
-// ruleCache has the rules of one stream. So each rule is decoded once.
+// ruleCache maps the encoded rules of one stream to decoded ones, so that each is decoded once.
 type ruleCache map[string]*limit.Rule
 
 // maxCachedRules bounds a ruleCache. A peer with more rules makes the server decode again.

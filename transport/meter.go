@@ -5,16 +5,17 @@ import (
 	"sync/atomic"
 )
 
-// frameSizes is the number of classes of Traffic.Frames.
+// frameSizes is the number of size classes in Traffic.Frames.
 const frameSizes = 11
 
-// Meter counts what peers do. The zero value is ready for use, and safe for concurrent use.
+// Meter counts the frames, requests and failures of Peers. The zero value is ready for use, and
+// safe for concurrent use.
 type Meter struct {
 	frames                       [frameSizes]atomic.Int64
 	requests, full, lost, silent atomic.Int64
 }
 
-// Traffic has the counts of a Meter.
+// Traffic is a snapshot of a Meter's counters.
 type Traffic struct {
 	// Frames counts frames by their number of requests: 1, 2, 3 to 4, 5 to 8, and so on by powers
 	// of two. The last class has no upper bound.
@@ -34,7 +35,7 @@ func (m *Meter) Traffic() Traffic {
 	return t
 }
 
-// frame counts a frame of n requests, at least 1.
+// recordFrame counts a frame of n requests. n must be at least 1.
 func (m *Meter) frame(n int) {
 	m.frames[min(bits.Len(uint(n-1)), frameSizes-1)].Add(1)
 	m.requests.Add(int64(n))

@@ -15,9 +15,10 @@ const (
 	Connecting State = iota
 	// Healthy means that the peer is connected, and answers within PeerConfig.Silence.
 	Healthy
-	// Silent means that the peer has owed an answer for longer, so requests fail at once.
+	// Silent means that a frame has been unanswered for PeerConfig.Silence, so requests fail at
+	// once.
 	Silent
-	// Unresponsive means that the peer has owed an answer for three times as long.
+	// Unresponsive means that a frame has been unanswered for three times PeerConfig.Silence.
 	Unresponsive
 	// Disconnected means that the last attempt to connect has failed, or the stream has broken.
 	Disconnected
@@ -26,14 +27,14 @@ const (
 // Health is all that a Peer knows about the other replica at one moment.
 type Health struct {
 	State State
-	// SilentSince is the time since which the peer owes an answer or can't be reached, on the clock
-	// PeerConfig.Now. It is 0 if the peer owes nothing, and while it is Connecting. A silence
-	// begins only after Peer.Grace, unless the peer is cut off.
+	// SilentSince is when the peer stopped answering or became unreachable, according to
+	// PeerConfig.Now. It is 0 if no answer is outstanding, and while the peer is Connecting. A
+	// silence begins only after Peer.Grace, unless the peer is cut off.
 	SilentSince clock.Instant
-	// IsCutOff reports whether the peer is more than slow: its port is closed or out of reach, or
-	// it has been silent for lag.MaxSilence.
+	// IsCutOff reports whether the peer is unreachable rather than just slow: its port is closed or
+	// out of reach, or it has been silent for lag.MaxSilence.
 	IsCutOff     bool
-	WasConnected bool // now or at any time before
+	WasConnected bool // a stream to the peer was opened at least once
 	Queued       int  // requests that wait to be sent
 	Unanswered   int  // frames without an answer
 }
@@ -45,7 +46,7 @@ func (h Health) IsConnected() bool { return h.State != Connecting && h.State != 
 // its process.
 func (h Health) IsReachable() bool { return h.State == Healthy || h.State == Silent }
 
-// Health returns the present health of the peer.
+// Health returns the current health of the peer.
 func (p *Peer) Health() Health {
 	now := p.config.Now()
 	p.mu.Lock()

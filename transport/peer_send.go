@@ -12,17 +12,17 @@ import (
 const (
 	// maxWaiters bounds the requests that wait for answers of one peer.
 	maxWaiters = 8192
-	// While a frame is unanswered, another one usually leaves only if minBatch requests wait and
+	// While a frame is unanswered, another one is usually sent only if minBatch requests wait and
 	// fewer than maxUnanswered bytes are unanswered. Larger batches cost less. The bound has two
 	// reasons: gRPC accepts 64 KiB of a stream without blocking, and AnswerCache remembers 2048
 	// requests.
 	minBatch      = 64
 	maxUnanswered = 24 << 10
-	// Up to fewRequests requests are sent without waiting for each other. They gain little from a
+	// Up to maxUnbatched requests are sent without waiting for each other. They gain little from a
 	// batch, and may be the rules of one TakeAll, which should take a single round trip.
 	fewRequests = 4
-	// With a longer round trip, the wait for the answer to a frame costs more than small batches.
-	// So up to minBatch frames are under way.
+	// If a round trip exceeds maxLocalRoundTrip, waiting for a frame's answer costs more than small
+	// batches do. So up to minBatch frames may then be in flight.
 	distantTrip = 5 * time.Millisecond
 )
 
@@ -44,7 +44,7 @@ func (p *Peer) enqueue(ex *Exchange, expire clock.Instant) (mustSend bool, err e
 		ex.ID = p.id(w.number)
 	}
 	p.wakeAt(expire)
-	if p.stream != nil { // otherwise begin writes the request
+	if p.stream != nil { // otherwise onConnect writes the request
 		p.write(w)
 	}
 	return p.tryStartSend(), nil
@@ -67,8 +67,8 @@ func (p *Peer) write(w waiter) {
 	p.queue = append(p.queue, f)
 }
 
-// tryStartSend reports whether a frame should leave now. Then nobody else sends until the caller has
-// called send. p.mu is held.
+// tryStartSend makes the caller the only sender, if a frame is due and no other goroutine is
+// sending. If it returns true, the caller must call send. p.mu is held.
 //
 // No queued request is stranded when the result is false: either another goroutine is sending and
 // will check again, or a frame is unanswered and receive checks when its answer arrives.
@@ -80,7 +80,7 @@ func (p *Peer) tryStartSend() bool {
 	return true
 }
 
-// canSend reports whether the next frame may leave now. p.mu is held.
+// canSend reports whether the next frame may be sent now. p.mu is held.
 func (p *Peer) canSend() bool {
 	switch {
 	case p.stream == nil || p.queued == 0:
@@ -99,7 +99,8 @@ func (p *Peer) canSend() bool {
 	return max(len(p.waiters.byNumber), len(p.sent)+1) <= fewRequests // the frames of expired requests count too
 }
 
-// send sends frames as long as one may leave. The caller has claimed before.
+// send sends queued frames while canSend allows it. The caller must have become the sender through
+// tryStartSend.
 func (p *Peer) send() {
 	for {
 		now := p.config.Now()
@@ -112,12 +113,13 @@ func (p *Peer) send() {
 	}
 }
 
-// next takes the next frame out of the queue. The stream is nil if no frame may leave.
+// nextFrame dequeues and seals the next frame, and records it as sent. If no frame may be sent, it
+// returns a nil stream, and the caller is no longer the sender.
 func (p *Peer) next(now clock.Instant) (grpc.ClientStream, *[]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sending = false
-	for len(p.queue) > 0 && p.queue[0].expire <= now { // nobody waits for the answers
+	for len(p.queue) > 0 && p.queue[0].expire <= now { // all requests in the frame have expired
 		freeBuffer(p.dequeue().buf)
 	}
 	if !p.tryStartSend() {

@@ -6,20 +6,21 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// A warning needs slowCount slow round trips in a row, whose frames were sent over at least
-// minSlowPeriod. A single pause of the peer doesn't qualify, because it delays only the frames of one
-// moment.
+// A warning needs minSlowTrips slow round trips in a row, whose frames were sent over at least
+// minSlowPeriod. A single pause of the peer doesn't qualify, because it delays only the frames of
+// one moment.
 const slowCount, minSlowPeriod = 5, 2 * time.Second
 
-// slowTrips describes the latest round trips, if they were all slow.
+// slowTrips tracks the current series of consecutive slow round trips.
 type slowTrips struct {
 	count       int
-	first, last clock.Instant // when their frames were sent
+	first, last clock.Instant // when the series' first and last frames were sent
 	fastest     time.Duration
 	isLogged    bool
 }
 
-// add adds a round trip. It is slow if it takes longer than limit, unless that is 0.
+// add extends the series if the round trip took longer than limit, and otherwise resets it. With a
+// limit of 0, no round trip is slow.
 func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 	trip := now.Sub(sent)
 	if limit == 0 || trip <= limit {

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// grain is the accuracy of timeouts. Requests end up to a grain early, and not late.
+	// timerResolution is the accuracy of timeouts. Requests expire up to this much early rather
+	// than late.
 	grain = time.Millisecond
 
 	// hangUpTimeout is the silence after which the stream is closed and opened again. TCP may wait
@@ -15,7 +16,7 @@ const (
 	hangUpTimeout = 2 * time.Second
 )
 
-// wakeAt makes watch look at the time at, or earlier. p.mu is held.
+// wakeAt arms the timer to fire no later than the given time. p.mu is held.
 func (p *Peer) wakeAt(at clock.Instant) {
 	if at < p.wake {
 		p.wake = at
@@ -23,14 +24,14 @@ func (p *Peer) wakeAt(at clock.Instant) {
 	}
 }
 
-// setTimer makes watch look at the time due. p.mu is held.
+// setTimer resets the timer to fire at due, or at once if due has passed. p.mu is held.
 func (p *Peer) setTimer(due, now clock.Instant) {
 	p.due = max(due, now)
 	p.timer.Reset(p.due.Sub(now))
 }
 
-// stopTimerIfIdle stops the timer if nothing is unanswered. Otherwise each lone request would wake the process
-// once more. p.mu is held.
+// stopTimerIfIdle stops the timer if nothing is unanswered. Otherwise each lone request would wake
+// the process once more. p.mu is held.
 func (p *Peer) stopTimerIfIdle() {
 	if len(p.waiters.byNumber) == 0 && len(p.sent) == 0 {
 		p.wake, p.due = clock.Never, clock.Never
@@ -38,8 +39,8 @@ func (p *Peer) stopTimerIfIdle() {
 	}
 }
 
-// watch ends requests whose time is over, and notices when the peer is silent. watch sleeps
-// while nothing is unanswered.
+// timeoutLoop fails expired requests, and detects when the peer is silent. It sleeps while no
+// answer is outstanding.
 func (p *Peer) watch() {
 	defer p.timer.Stop()
 	for {
@@ -53,11 +54,12 @@ func (p *Peer) watch() {
 	}
 }
 
-// catchUp keeps a pause of this process from counting as a silence of the peer.
+// discountPause keeps a pause of this process from counting as a silence of the peer.
 //
 // A sends a frame, and is frozen for a second. B answers at once. When A resumes, its timer and B's
-// answer are both ready, and if the timer won, A would fail over from a healthy owner. So catchUp
-// deducts the timer's lateness from the silence, and yields to let receive read the answer.
+// answer are both ready, and if the timer won, A would fail over from a healthy owner. So
+// discountPause deducts the timer's lateness from the silence, and yields to let receive read the
+// answer.
 func (p *Peer) catchUp() {
 	now := p.config.Now()
 	p.mu.Lock()
@@ -67,7 +69,7 @@ func (p *Peer) catchUp() {
 	p.config.Lag.CatchUp(late)
 }
 
-// onTimer does the work that is due, and sets the timer for the next look.
+// onTimer fails expired requests, checks for silence, and rearms the timer.
 func (p *Peer) onTimer(now clock.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,11 +11,11 @@ type waiter struct {
 	number uint64
 }
 
-// waiters has the waiting callers of one Peer. Each gets exactly one answer, through Exchange.done.
-// Then the Exchange belongs to the caller again.
+// waiters holds the waiting callers of one Peer. Each gets exactly one answer, through
+// Exchange.done. Then the Exchange belongs to the caller again.
 type waiters struct {
 	byNumber map[uint64]waiter
-	last     uint64 // the number of the last waiter
+	last     uint64 // the most recently assigned request number
 }
 
 // add adds a waiter with the next number.
@@ -27,7 +27,7 @@ func (w *waiters) add(ex *Exchange, expire clock.Instant) waiter {
 	return one
 }
 
-// answer gives a waiter its answer, unless the waiter has given up.
+// answer delivers e to the waiter with the given number, if it is still waiting.
 func (w *waiters) answer(number uint64, e encodedAnswer, now clock.Instant) {
 	one, ok := w.byNumber[number]
 	if !ok {
@@ -38,8 +38,8 @@ func (w *waiters) answer(number uint64, e encodedAnswer, now clock.Instant) {
 	one.call.done <- e
 }
 
-// end removes all waiters with an expiry up to the time now. Their answer is the status. next is
-// the next time at which a remaining waiter must hear something.
+// failExpired removes the waiters that expire at or before now, and answers each with status. It
+// returns the earliest expiry of the remaining waiters, or clock.Never.
 func (w *waiters) end(now clock.Instant, status uint8) (next clock.Instant) {
 	next = clock.Never
 	for number, one := range w.byNumber {

@@ -17,18 +17,18 @@ type serverStream struct {
 	stream   grpc.ServerStream
 	reader   requestReader
 	delay    delayMeter
-	call     Exchange     // being decided
-	pair     pair         // whose answers are locked
-	locked   *pairAnswers // while a frame is decided, otherwise nil
+	call     Exchange     // the request being decided
+	pair     pair         // the pair that locked belongs to
+	locked   *pairAnswers // the answers whose mutex this stream holds; nil between frames
 	relaying sync.WaitGroup
 
-	message message // being sent; belongs to the goroutine that has set sending
+	message message // frame being sent; owned by the goroutine that set sending
 	mu      sync.Mutex
-	frames  []*[]byte // to be sent
-	sending bool      // a goroutine sends the frames
+	frames  []*[]byte // frames waiting to be sent
+	sending bool      // a goroutine is sending the frames
 }
 
-// ask answers the requests of one stream.
+// serveRequests answers the requests of one stream.
 func (s *Server) ask(stream grpc.ServerStream, from uint64) error {
 	s.streams.Add(1)
 	defer s.streams.Add(-1)
@@ -79,8 +79,8 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 	return frame, nil
 }
 
-// lock returns the locked answers of a request's pair. They stay locked until a request of another
-// pair comes, or until unlock.
+// lock locks and returns the cached answers of a request's pair. They stay locked until a request
+// of another pair comes, or until unlock.
 //
 // The lock spans both the charge and the storing of its answer. Otherwise B could charge a request
 // and hand the partition to C before the answer is stored. C would get the charge without its ID,
@@ -101,8 +101,9 @@ func (s *serverStream) unlock() {
 	}
 }
 
-// decide writes the answer to the request of ex to e. A request that was answered before has
-// the same answer again. If owner isn't nil, the owner must be asked instead. pa is locked.
+// decide decides ex.Request and encodes the answer into e. A repeated request gets its cached
+// answer. If decide returns an owner, the caller must relay the request to it instead. pa.mu is
+// held.
 func (s *Server) decide(pa *pairAnswers, ex *Exchange, now, expire clock.Instant, e *encodedAnswer) (owner *Peer) {
 	if known := pa.find(ex.ID.Counter); known != nil {
 		*e = known.answer
@@ -127,7 +128,8 @@ func (s *Server) decide(pa *pairAnswers, ex *Exchange, now, expire clock.Instant
 	return nil
 }
 
-// relay sends the answer to s.call as soon as askOwner returns.
+// relay forwards the current request to owner in a new goroutine, and sends the answer in a frame
+// of its own.
 func (s *serverStream) relay(owner *Peer, number uint64, expire clock.Instant) {
 	ex := s.calls.Get()
 	ex.Request, ex.ID = s.call.Request, s.call.ID
@@ -173,7 +175,7 @@ func (s *serverStream) sendLate(version uint8, number uint64, e *encodedAnswer) 
 }
 
 // send sends a frame, or leaves the frame to the goroutine that is sending. If the stream is
-// broken, RecvMsg in ask returns the error.
+// broken, RecvMsg in serveRequests returns the error.
 func (s *serverStream) send(frame *[]byte) {
 	s.mu.Lock()
 	s.frames = append(s.frames, frame)

@@ -12,10 +12,10 @@
 //
 // # Batches
 //
-// All requests to one peer share a gRPC stream. A frame carries all requests that wait. The next
-// frame leaves when the answer to the last frame has come, or when 64 requests wait. So batches
-// grow with the load, and no timer is involved. Requests don't wait for each other while at most 4
-// are unanswered, or if the round trip takes longer than 5 ms.
+// All requests to one peer share a gRPC stream. A frame carries all waiting requests. The next
+// frame is sent when the previous one is answered, or when 64 requests wait. So batches grow with
+// the load, and no timer is involved. Requests don't wait for each other while at most 4 are
+// unanswered, or if the round trip takes longer than 5 ms.
 //
 // # Repeated requests
 //

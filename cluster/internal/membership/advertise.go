@@ -13,15 +13,15 @@ import (
 // choice may be unknown at first, and may change while the replica runs:
 //
 //	Config.Advertise has an IP       the IP
-//	Config.Advertise has a name      an address of the name, if possible the address in Config.Bind; see isMisleading
+//	Config.Advertise has a name      an address of the name, if possible the address in Config.Bind; see isLoopbackAlias
 //	Config.Bind names one address    the address
 //	otherwise                        the address from which the host reaches a seed
 //
-// So discovery calls advertise after each look at the seeds. The port is that of Config.Advertise,
-// or else the open port.
+// So discovery calls chooseAddress each time it resolves the seeds. The port number comes from
+// Config.Advertise, or else from the listener.
 
-// advertise chooses the address. The last choice stays as long as possible. seeds are addresses of
-// other replicas.
+// chooseAddress returns the address to advertise. It keeps the previous choice, last, as long as
+// possible. seeds are addresses of other replicas.
 func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.AddrPort) netip.AddrPort {
 	bound := m.port.Addr().(*net.TCPAddr).AddrPort()
 	host, port, _ := net.SplitHostPort(m.config.Advertise)
@@ -50,9 +50,9 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 	return netip.AddrPortFrom(chooseIP(candidates, cmp.Or(last.Addr(), ip), local), cmp.Or(uint16(wanted), bound.Port()))
 }
 
-// isMisleading reports whether only the local host can use an address of a name, although other
-// hosts can reach the bound address. For example, /etc/hosts of Debian gives 127.0.1.1 for the name
-// of the host.
+// isLoopbackAlias reports whether a host name resolved to a loopback address, although other hosts
+// can reach the bound address. For example, Debian's /etc/hosts maps the machine's own name to
+// 127.0.1.1.
 func isMisleading(host string, answer, bound netip.Addr) bool {
 	_, err := netip.ParseAddr(host)
 	isName := err != nil && host != "localhost"
@@ -72,8 +72,8 @@ func chooseIP(candidates []netip.Addr, last netip.Addr, local []netip.Addr) neti
 	return slices.Concat(candidates, private, local, []netip.Addr{netip.MustParseAddr("127.0.0.1")})[0]
 }
 
-// sourceIPs returns the addresses of the local host for packets to the seeds on other hosts. No
-// packet is sent.
+// sourceIPs returns the source addresses that the kernel would use to reach the seeds on other
+// hosts. It sends no packet.
 func sourceIPs(seeds []string) (ips []netip.Addr) {
 	for _, seed := range seeds {
 		conn, err := net.Dial("udp", seed)
@@ -89,7 +89,7 @@ func sourceIPs(seeds []string) (ips []netip.Addr) {
 	return ips
 }
 
-// hostIPs returns the addresses of the local host for other hosts.
+// hostIPs returns the global unicast addresses of this host's interfaces, including private ones.
 func hostIPs(list func() ([]net.Addr, error)) (ips []netip.Addr, err error) {
 	addresses, err := list()
 	for _, a := range addresses {

@@ -18,10 +18,10 @@ import (
 )
 
 // A replica learns in two ways whether the members have the same view. The answers to memberlist's
-// probes carry the hashes of the view. So after n × 200 ms a replica has heard of n members.
+// probes carry the hashes of the view. So after n × 200 ms a replica knows the views of n members.
 // AwaitAgreement asks all members at once.
 
-// hashes identify a view.
+// viewHashes identifies a view by the hashes of its members and of its partition table.
 type hashes struct{ members, table uint64 }
 
 func (r *Roster) hashes() hashes { return hashes{r.Hash, r.Table.Hash()} }
@@ -37,17 +37,17 @@ func decodeHashes(b []byte) (h hashes, ok bool) {
 	return hashes{w.Members, w.Table}, err == nil && len(b) > 0
 }
 
-// Agrees reports whether the member has the same view as r, as far as the member has said
-// since r was made.
+// Agrees reports whether m has the same view as r. A member that hasn't reported a view since r was
+// published is assumed to agree.
 func (r *Roster) Agrees(m *Member) bool {
 	reported := m.reported.Load()
 	return reported == nil || *reported == r.hashes()
 }
 
-// pings exchanges the hashes with memberlist's probes.
+// pingDelegate piggybacks the view hashes on the answers to memberlist's probes.
 type pings struct{ m *Membership }
 
-// AckPayload returns what is sent with each answer to a probe.
+// AckPayload returns the local view hashes, which memberlist attaches to each answer to a probe.
 func (p pings) AckPayload() []byte {
 	roster := p.m.Roster()
 	if roster == nil {
@@ -56,11 +56,13 @@ func (p pings) AckPayload() []byte {
 	return roster.hashes().encode()
 }
 
-// spreadPeriod is enough for news to reach all members. Until then different views are normal.
+// spreadPeriod is the time that gossip needs to spread a change to all members. Until it has
+// passed, different views are normal.
 const spreadPeriod = 2 * time.Second
 
-// NotifyPingComplete notes the hashes of the node that has answered a probe. Only the name of
-// the node may be read.
+// NotifyPingComplete records the view hashes of the node that answered a probe, and wakes discovery
+// if they differ from ours. It may read only to.Name, because memberlist modifies the node
+// concurrently.
 func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload []byte) {
 	h, ok := decodeHashes(payload)
 	roster := p.m.Roster()
@@ -92,7 +94,8 @@ type handler struct {
 
 var errNotMember = errors.New("cluster: the sender is not a member")
 
-// awaitViewTimeout is less than the time for which callers wait.
+// awaitViewTimeout is how long a call from an unknown sender waits for gossip to report that
+// sender. It is shorter than the callers' timeouts.
 const awaitViewTimeout = 900 * time.Millisecond
 
 // Call answers a call of a member.
@@ -126,10 +129,10 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 // answerTimeout is how long AwaitAgreement waits for an answer.
 const answerTimeout = time.Second
 
-// AwaitAgreement waits until each member that answers has had the same view as the local replica, for 2
-// s at most. The error is that of ctx.
+// AwaitAgreement waits up to 2 s until each responsive member has confirmed the local replica's
+// view. It returns an error only if ctx ends.
 //
-// The newcomer C has joined through A, and A leaves before B has heard of C. B and C might then
+// The newcomer C has joined through A, and A leaves before B has learned of C. B and C might then
 // never meet, and count separately. So A calls AwaitAgreement before it leaves.
 //
 // A member that has agreed once isn't asked again, or each of the many views of a deploy would cost
@@ -144,7 +147,7 @@ func (m *Membership) AwaitAgreement(ctx context.Context) error {
 		return slices.DeleteFunc(slices.Clone(roster.Members), func(member *Member) bool { return agreed[member.ID] })
 	}
 	for backoff := minBackoff; limited.Err() == nil; backoff = min(2*backoff, maxBackoff) {
-		if roster := m.Roster(); roster.Tried() { // until its first connection, a member would pass for silent
+		if roster := m.Roster(); roster.Tried() { // a member that is still being dialed would seem silent
 			for _, member := range m.agreeing(limited, roster, unconfirmed(roster)) {
 				agreed[member.ID] = true
 			}
@@ -157,7 +160,7 @@ func (m *Membership) AwaitAgreement(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// agreeing asks some members at once, and returns those that have the view roster.
+// pollViews asks the given members concurrently, and returns those whose view matches roster.
 func (m *Membership) agreeing(ctx context.Context, roster *Roster, asked []*Member) (members []*Member) {
 	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -172,7 +175,8 @@ func (m *Membership) agreeing(ctx context.Context, roster *Roster, asked []*Memb
 	return members
 }
 
-// hasView asks the member whether it has the view roster. A silent member agrees.
+// hasView asks m whether its view matches roster. Silent members and those with AskOnly are assumed
+// to agree.
 func (m *Member) hasView(ctx context.Context, roster *Roster) bool {
 	if m.Peer == nil || m.AskOnly || !m.Reachable() {
 		return true

@@ -8,7 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// This file tells a survived crash from a network split, for status pages. It decides nothing.
+// This file distinguishes a crash from a network split. The result is only for status pages, and
+// affects no decision.
 
 // MaybeCutOff returns the sorted addresses at which a replica may run and count separately: those
 // of lost members and missing seeds, unless nothing listens there or the member was replaced.
@@ -21,13 +22,15 @@ func (m *Membership) MaybeCutOff() []string {
 	return slices.Compact(addresses)
 }
 
-// Unreplaced returns the sorted addresses of the lost members after whose end no other has joined.
+// Unreplaced returns the sorted addresses of the lost members that have no replacement, meaning
+// that no member has joined since they were lost.
 func (m *Membership) Unreplaced() []string {
 	replaced := m.known.replaced()
 	return slices.DeleteFunc(m.Lost(), func(address string) bool { return replaced[address] })
 }
 
-// replaced returns the addresses of former members after whose end another one has joined.
+// replaced reports, for the address of each former member, whether a current member joined after
+// the former one was declared dead. It ignores replicas with AskOnly.
 func (t *memberTable) replaced() map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -49,11 +52,11 @@ func (t *memberTable) replaced() map[string]bool {
 	return replaced
 }
 
-// closedPorts has the addresses whose hosts have refused the last join. It is safe for concurrent
-// use.
+// closedPorts is the set of addresses at which the last join failed with "connection refused". It
+// is safe for concurrent use.
 type closedPorts struct{ addresses sync.Map }
 
-// record notes the result of a join.
+// record adds address to the set if its join was refused, and otherwise removes it.
 func (c *closedPorts) record(address string, err error) {
 	if err != nil && errors.Is(classify(err), errRefused) {
 		c.addresses.Store(address, true)
@@ -67,7 +70,7 @@ func (c *closedPorts) has(address string) bool {
 	return ok
 }
 
-// keep forgets all but the missing seeds and the lost members.
+// prune removes all addresses except those of missing seeds and lost members.
 func (c *closedPorts) keep(missing []string, lost map[string]bool) {
 	for key := range c.addresses.Range {
 		if address := key.(string); !lost[address] && !slices.Contains(missing, address) {

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	resolveTimeout = 2 * time.Second // for each of Config.Discover, the seeds, and Config.Advertise
-	maxSeeds       = 1024            // addresses from Config.Discover and DNS; a replica that is alone tries all at once
-	maxDiscovers   = 2               // calls of a Config.Discover that hangs
-	maxJoins       = 4               // missing seeds in one search
-	maxLostJoins   = 2               // lost addresses in one search; some belong to replicas that have ended
+	resolveTimeout = 2 * time.Second // applies separately to Config.Discover, Seeds and Advertise
+	maxSeeds       = 1024            // bounds the resolved addresses; a lone replica tries all at once
+	maxDiscovers   = 2               // bounds concurrent calls of Config.Discover, which may hang
+	maxJoins       = 4               // missing seeds to join per search
+	maxLostJoins   = 2               // lost members to join per search; some are gone for good
 )
 
-// The pauses between two searches, see nextPause.
+// The intervals between searches; see nextInterval.
 const (
 	firstPause       = 100 * time.Millisecond
 	alonePause       = time.Second
@@ -39,15 +39,15 @@ type discovery struct {
 	m        *Membership
 	joined   bool            // a search has reached another replica
 	unlogged []error         // the reasons that warnIfAlone has not logged yet
-	tried    map[string]bool // the seeds since the replica is without a cluster
+	tried    map[string]bool // seeds tried since the replica last had a cluster
 
-	wasRejected bool // at the last search
+	wasRejected bool // most seeds rejected this replica in the last search
 
-	oneWaySince clock.Instant // the first of the latest searches that have all found OneWay, or 0
-	lastReached clock.Instant // the latest search at which a replica has answered
+	oneWaySince clock.Instant // since when every search has found OneWay true, or 0
+	lastReached clock.Instant // time of the last search during which a peer was reachable
 
-	inboundOnlySince clock.Instant // like oneWaySince, for isInboundOnly
-	wasInboundOnly   bool          // for oneWayWarningDelay, and at each search since
+	inboundOnlySince clock.Instant // since when every search has found isInboundOnly true, or 0
+	wasInboundOnly   bool          // the current inbound-only period has been logged
 }
 
 // discover searches for missing replicas until Close.
@@ -69,10 +69,10 @@ func (m *Membership) discover() {
 	}
 }
 
-// nextPause returns the pause after a search. A search is complete if every seed is a member or
-// every join gets an answer, all members have the same view, and connections work both ways.
-// Behind NAT, a seed answers although no member advertises the address. Such a seed is joined in
-// later searches too, because a load balancer may lead to another replica each time.
+// nextInterval returns the time until the next search. A search is complete if every seed is a
+// member or every join gets an answer, all members have the same view, and connections work both
+// ways. Behind NAT, a seed answers although no member advertises the address. Such a seed is joined
+// in later searches too, because a load balancer may lead to another replica each time.
 //
 //	not Formed                           doubles up to 1 s
 //	no other replica met, first minute   the same
@@ -88,7 +88,7 @@ func (d *discovery) nextPause(last time.Duration, complete bool) time.Duration {
 	return searchPause
 }
 
-// jitter changes a pause by up to 20 %, so that replicas don't search at the same time.
+// jitter randomizes d by up to 20 %, so that replicas don't search at the same time.
 func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 
 // search joins missing replicas, and reports whether the search is complete.
@@ -124,8 +124,8 @@ func (d *discovery) search() (complete bool) {
 	return reachesSeeds && hasCluster && len(disagreeing) == 0 && isTwoWay
 }
 
-// widen adds all untried seeds to the chosen addresses, if the first search has found no cluster.
-// leavesOut means that untried seeds remain.
+// addUntriedSeeds adds all untried seeds to the chosen addresses, if the first search found no
+// cluster. leavesOut reports whether untried seeds remain.
 //
 // A search usually tries only a few seeds. Suppose that DNS lists 50 addresses, most of them stale,
 // and the new replica A picks only stale ones. A would conclude that it is alone, and count apart
@@ -136,7 +136,7 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 		return chosen, false
 	}
 	isFirstTry := len(d.tried) == 0
-	if len(d.tried) > maxSeeds { // Discover may name new addresses for ever
+	if len(d.tried) > maxSeeds { // Discover may keep returning new addresses
 		maps.DeleteFunc(d.tried, func(seed string, _ bool) bool { return !slices.Contains(seeds, seed) })
 	}
 	for _, seed := range seeds {
@@ -151,7 +151,7 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 			chosen = append(chosen, seed)
 		}
 		d.tried[seed] = true
-		d.m.triedAll.Store(false) // until the join has ended
+		d.m.triedAll.Store(false) // search sets it again after the joins
 	}
 	return chosen, leavesOut
 }
@@ -170,17 +170,18 @@ func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err err
 	return addresses[:min(len(addresses), maxSeeds)], errors.Join(err, errSeeds)
 }
 
-// isFirst reports whether the local replica looks for no other replica.
+// hasNoSeeds reports whether neither Config.Seeds nor Config.Discover is set.
 func (m *Membership) isFirst() bool { return len(m.config.Seeds) == 0 && m.config.Discover == nil }
 
-// choose returns the addresses to join in one search: some missing seeds and some lost addresses.
+// chooseJoinTargets returns the addresses to join in one search: some missing seeds and some lost
+// addresses.
 func choose(missing []string, lost map[string]bool) []string {
 	chosen := append(sample(missing, maxJoins), sample(slices.Collect(maps.Keys(lost)), maxLostJoins)...)
 	slices.Sort(chosen)
 	return slices.Compact(chosen)
 }
 
-// sample returns up to n random addresses. The order of a small map isn't random enough.
+// sample returns up to n random addresses. The iteration order of a small map isn't random enough.
 func sample(addresses []string, n int) (some []string) {
 	for _, i := range rand.Perm(len(addresses))[:min(n, len(addresses))] {
 		some = append(some, addresses[i])
@@ -189,7 +190,7 @@ func sample(addresses []string, n int) (some []string) {
 }
 
 // disagreeing returns the gossip addresses of members with a different view. One of the two
-// replicas has missed some news, and a join exchanges all news.
+// replicas missed an update, and a join exchanges their full gossip state.
 func (d *discovery) disagreeing() (join []string) {
 	roster := d.m.Roster()
 	for _, member := range roster.Members {
@@ -201,8 +202,8 @@ func (d *discovery) disagreeing() (join []string) {
 	return join
 }
 
-// join joins all addresses at once. It returns an error for each address at which no replica has
-// answered.
+// join joins all addresses concurrently, and returns the errors of the failed joins. Reaching the
+// local replica isn't a failure.
 func (d *discovery) join(addresses []string) (errs []error) {
 	var reached atomic.Bool
 	failures := make(chan error, len(addresses))
@@ -217,7 +218,7 @@ func (d *discovery) join(addresses []string) (errs []error) {
 			if !d.joined && isStarting {
 				d.m.replaceFormer()
 			}
-		case !strings.Contains(err.Error(), port.ErrSelf.Error()): // memberlist keeps only the text
+		case !strings.Contains(err.Error(), port.ErrSelf.Error()): // memberlist doesn't wrap errors
 			failures <- err
 		}
 	})

@@ -11,17 +11,17 @@ import (
 	"sync"
 )
 
-// resolve returns the addresses IP:port of all seeds. A seed has the form host:port. A host name
+// resolve returns the IP:port addresses of all seeds. A seed has the form host:port. A host name
 // stands for all its addresses (A and AAAA records), and a name that begins with _ for all its
-// services (SRV records, RFC 2782). So a headless service of Kubernetes names every replica.
-// Addresses count even if there is also an error.
+// services (SRV records, RFC 2782). So a headless service of Kubernetes names every replica. If
+// some lookups fail, resolve returns the other addresses along with the error.
 func resolve(ctx context.Context, seeds []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	return resolveAll(ctx, seeds, resolveSeed)
 }
 
-// resolveAll calls resolveOne for all seeds at once.
+// resolveAll calls resolveOne for all seeds concurrently.
 func resolveAll(ctx context.Context, seeds []string, resolveOne func(context.Context, string) ([]string, error)) ([]string, error) {
 	addresses, errs := make([][]string, len(seeds)), make([]error, len(seeds))
 	var wg sync.WaitGroup
@@ -60,7 +60,7 @@ func resolveHost(ctx context.Context, seed string) (addresses []string, err erro
 	return addresses, err
 }
 
-// lookupIPs returns the addresses of a name, or the IP that is the host.
+// lookupIPs resolves host, which is a name or an IP literal.
 func lookupIPs(ctx context.Context, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil

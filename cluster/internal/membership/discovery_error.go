@@ -15,7 +15,8 @@ var (
 	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
-// classify returns the reason for the error of a join. memberlist keeps only its text.
+// classify maps the error of a join to one of the reasons above. It matches the error's text,
+// because memberlist doesn't wrap errors.
 func classify(err error) error {
 	says := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {
@@ -29,8 +30,9 @@ func classify(err error) error {
 	return errSilentSeed
 }
 
-// explain returns the most telling reason why a search has met no replica, or nil if every seed has
-// answered. lookupErr comes from resolving the seeds, and joinErrs from joining their addresses.
+// explainSearchFailure returns the most informative reason why a search found no replica, or nil if
+// every seed answered. lookupErr comes from resolving the seeds, and joinErrs from joining their
+// addresses.
 func explain(addresses []string, lookupErr error, joinErrs []error) error {
 	for _, reason := range []error{errForeignSeed, errRefused, errSilentSeed} {
 		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classify(err) == reason }); i >= 0 {
@@ -46,8 +48,8 @@ func explain(addresses []string, lookupErr error, joinErrs []error) error {
 	return nil
 }
 
-// JoinError returns why the last search has failed, as long as the replica has never met another
-// one. It is nil for a replica without seeds, and for one that is its own only seed.
+// JoinError returns why the last search failed, as long as the replica has never met another one.
+// It is nil for a replica without seeds, and for one that is its own only seed.
 func (m *Membership) JoinError() error {
 	err := m.joinErr.Load()
 	if err == nil || m.met.Load() || m.isFirst() {
@@ -74,7 +76,8 @@ func (d *discovery) warnIfAlone(addresses []string) {
 		"error", err, "seeds", d.m.config.Seeds, "addresses", addresses)
 }
 
-// warnIfRejected says why a replica that has met others isn't ready. warnIfAlone tells the rest.
+// warnIfRejected warns when most seeds begin to reject a replica that has met a peer. warnIfAlone
+// covers replicas that have met none.
 func (d *discovery) warnIfRejected() {
 	isRejected := d.m.met.Load() && d.m.IsRejected()
 	if isRejected && !d.wasRejected {

@@ -15,17 +15,17 @@ type seedAnswer uint8
 
 const (
 	untried  seedAnswer = iota
-	noAnswer            // or the seed is this replica
+	noAnswer            // the join failed, or the seed is this replica
 	accepts
-	rejects // it has another Secret or Cluster
+	rejects // the seed has another Secret or Cluster
 )
 
-// rejectionTTL is how long a seed's rejection still counts while that seed is silent. One timeout
+// rejectionTTL is how long a seed's rejection remains valid while that seed is silent. One timeout
 // must not let a replica with a wrong Secret become ready, but a seed that is gone must not keep it
 // waiting forever.
 const rejectionTTL = time.Minute
 
-// seedAnswers has the answer of each seed, by its address. It is safe for concurrent use.
+// seedAnswers holds the last answer of each seed. It is safe for concurrent use.
 type seedAnswers struct {
 	mu        sync.Mutex
 	byAddress map[string]seedState
@@ -33,10 +33,11 @@ type seedAnswers struct {
 
 type seedState struct {
 	answer seedAnswer
-	time   clock.Instant // of the join that has brought the answer
+	time   clock.Instant // when the answer was recorded
 }
 
-// list sets the seeds. members are the addresses of the other living replicas.
+// setSeeds replaces the list of seeds, and keeps the answers of those that remain. A seed whose
+// address is in members is marked as accepting, and self is left out.
 func (s *seedAnswers) list(seeds []string, members map[string]bool, self string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +54,7 @@ func (s *seedAnswers) list(seeds []string, members map[string]bool, self string)
 	s.byAddress = next
 }
 
-// record notes the result of a join.
+// record stores the result of a join, if address is a seed.
 func (s *seedAnswers) record(address string, err error, now clock.Instant) {
 	answer := noAnswer
 	switch {
@@ -72,14 +73,15 @@ func (s *seedAnswers) record(address string, err error, now clock.Instant) {
 	}
 }
 
-// with returns the seeds that have given an answer.
+// withAnswer returns the seeds whose last answer is the given one.
 func (s *seedAnswers) with(answer seedAnswer) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.DeleteFunc(slices.Collect(maps.Keys(s.byAddress)), func(address string) bool { return s.byAddress[address].answer != answer })
 }
 
-// open returns the untried seeds if one seed rejects the replica. They may do so too.
+// possibleRejecters returns the untried seeds if any seed has rejected this replica, because they
+// may reject it too. Otherwise it returns nil.
 func (s *seedAnswers) open() []string {
 	if len(s.with(rejects)) == 0 {
 		return nil
@@ -87,7 +89,8 @@ func (s *seedAnswers) open() []string {
 	return s.with(untried)
 }
 
-// IsRejected reports whether most of the seeds that answer reject this replica, or may turn out to.
+// IsRejected reports whether most of the seeds that answer reject this replica. After one
+// rejection, untried seeds are assumed to reject it too.
 //
 // A deploy starts C and D with a wrong Secret. The running replicas reject them, but C and D meet
 // each other, and look like a healthy cluster. If they became ready, the deploy would go on and

@@ -10,17 +10,17 @@ import (
 // This file decides when a new replica may stop looking for its cluster, and begin to own
 // partitions. Too early, and it counts apart from the others.
 
-// formTimeout is how long a replica with seeds looks for a cluster. Then the replica is a cluster.
+// formTimeout is how long a replica with seeds looks for a cluster. After that it forms its own.
 const formTimeout = 3 * time.Second
 
-// searchTimeout ends the wait for seeds that accept a connection, but don't answer. A's first search
-// picks frozen seeds, and waits for them for lag.MaxSilence. Its second search tries the rest, and
-// would wait just as long again.
+// searchTimeout ends the wait for seeds that accept a connection, but don't answer. A's first
+// search picks frozen seeds, and waits for them for lag.MaxSilence. Its second search tries the
+// rest, and would wait just as long again.
 const searchTimeout = lag.MaxSilence + formTimeout
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
-// seeds, has met an established member, or has searched enough. No call of changed follows when the
-// result becomes true, and the result stays true.
+// seeds, has met an established member, or has searched enough. Once true, the result stays true.
+// The transition doesn't trigger the callback passed to Start.
 func (m *Membership) Formed() bool {
 	if m.formed.Load() {
 		return true
@@ -42,7 +42,7 @@ func (m *Membership) hasMetEstablished() bool {
 	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
 }
 
-// isEstablished reports whether a member can hold buckets, and has started at least formTimeout before
+// isEstablished reports whether a member can hold buckets, and started at least formTimeout before
 // the local replica.
 func (m *Membership) isEstablished(member *Member) bool {
 	started := m.known.ownMetadata().generation
@@ -50,11 +50,12 @@ func (m *Membership) isEstablished(member *Member) bool {
 }
 
 // hasSearchedEnough reports whether all seeds were tried, and the roster shows the result. A
-// replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others may
-// start a moment later.
+// replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others
+// may start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
 	// Load hasSearched before triedAll. In the other order, triedAll could stem from a search whose
-	// lookup failed and so had no seeds to try, and hasSearched from the next, which left seeds out.
+	// lookup failed and so had no seeds to try, and hasSearched from the next, which left seeds
+	// out.
 	hasSearched := m.hasSearched.Load()
 	awaitsSeeds := !m.triedAll.Load() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {
@@ -63,7 +64,7 @@ func (m *Membership) hasSearchedEnough() bool {
 	return hasSearched && m.met.Load() || m.age() >= formTimeout || m.isLeaving()
 }
 
-// isRosterCurrent reports whether the roster has all members that gossip knows.
+// isRosterCurrent reports whether the roster includes all members that gossip knows.
 func (m *Membership) isRosterCurrent() bool {
 	roster := m.Roster()
 	return !slices.ContainsFunc(newest(m.known.members()), func(member *Member) bool { return roster.byID[member.ID] == nil })

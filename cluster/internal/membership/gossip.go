@@ -15,18 +15,18 @@ import (
 )
 
 // With the default Config.Timeout, the probes detect a crash within 1.2 s (median), without false
-// alarms at up to 5 % packet loss. Faster probes take busy replicas for dead.
+// alarms at up to 5 % packet loss. Faster probes declare busy replicas dead.
 //
-// An interval of 200 ms with 12 receivers sends as many messages as memberlist's default of
-// 50 ms with 3 receivers, spreads news as fast, and wakes the process a quarter as often.
+// An interval of 200 ms with 12 receivers sends as many messages as memberlist's default of 50 ms
+// with 3 receivers, spreads updates as fast, and wakes the process a quarter as often.
 const (
 	minProbeTimeout, maxProbeTimeout = 100 * time.Millisecond, 500 * time.Millisecond
 	gossipInterval                   = 200 * time.Millisecond
 	gossipNodes                      = 12
 )
 
-// localTimeout is the default of Config.Timeout. A longer one says that round trips take longer, as
-// between regions.
+// defaultRequestTimeout is the default of Config.Timeout. A longer timeout implies long round
+// trips, as between regions.
 const localTimeout = 250 * time.Millisecond
 
 // probeInterval returns the time from one probe to the next. Half of it must suffice for a round
@@ -39,23 +39,24 @@ func (m *Membership) probeInterval() time.Duration {
 // unnamed stands for an empty Config.Name in gossip. A real name has no space.
 const unnamed = "no name"
 
-// setSelf notes the address at which other replicas reach the local replica.
+// setSelf records the address at which other replicas reach the local replica.
 func (m *Membership) setSelf(address string) {
 	m.self.Store(&Member{Name: cmp.Or(m.config.Name, address), ID: replica.Incarnation(m.config.Incarnation), Address: address})
 }
 
-// move continues with another address. The incarnation stays, because the replica still has its
-// buckets.
+// changeAddress advertises a new address for the local replica. The incarnation stays, because the
+// replica still has its buckets.
 func (m *Membership) move(address string) {
 	m.config.Log.Info("other replicas reach this replica at another address from now on", "former", m.Self().Address, "address", address)
 	m.setSelf(address)
 	m.updateMetadata(func(d *metadata) { d.address = address })
 }
 
-// join exchanges all news with the replica at the address. After a failure discovery tries again.
+// join exchanges the full gossip state with the replica at the address. After a failure discovery
+// tries again.
 func (m *Membership) join(address string) error {
 	_, err := m.gossip.Join([]string{address})
-	if cause := errors.Unwrap(err); cause != nil { // the list around it takes several lines
+	if cause := errors.Unwrap(err); cause != nil { // drop memberlist's multi-line wrapper
 		err = cause
 	}
 	if err != nil {
@@ -81,26 +82,26 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.HandoffQueueDepth = 4096
 	c.EnableCompression = false // the messages are tiny
 	c.Delegate, c.Events, c.Ping = m.known, m.known, pings{m}
-	// memberlist reports each lost packet of a normal restart as an error. logChanges has the
+	// memberlist reports each lost packet of a normal restart as an error. logChanges logs the
 	// events that matter.
 	c.Logger = slog.NewLogLogger(m.config.Log.Handler(), slog.LevelDebug)
 	return c
 }
 
-// updateMetadata changes the metadata of the local replica and tells the members.
+// updateMetadata changes the metadata of the local replica and gossips the change.
 func (m *Membership) updateMetadata(change func(*metadata)) {
 	m.telling <- struct{}{}
 	m.known.changeOwn(change)
-	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the news; the error means that the news is still spreading
+	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the update, so a timeout is expected
 	<-m.telling
 }
 
-// replaceFormer gives the local incarnation the highest generation of all known incarnations with
+// raiseGeneration gives the local incarnation the highest generation of all known incarnations with
 // the same name.
 //
 // A crashes, and restarts on a host whose clock is behind. Generations come from the clock, so the
 // dead incarnation would look newer, and keep the name. Only a replica that has just started calls
-// replaceFormer. Otherwise two running replicas with one name would outbid each other forever.
+// raiseGeneration. Otherwise two running replicas with one name would outbid each other forever.
 func (m *Membership) replaceFormer() {
 	var highest uint64
 	for _, member := range m.known.members() {
@@ -117,8 +118,8 @@ func (m *Membership) replaceFormer() {
 // partition to the local replica, unless all members are leaving.
 func (m *Membership) Announce() { m.updateMetadata(func(d *metadata) { d.leaving = true }) }
 
-// leaveTimeout is enough for three rounds of gossip. Then nearly every member has heard the
-// leave message, and the members tell the rest.
+// leaveTimeout is enough for three rounds of gossip. Then nearly every member has received the
+// leave message, and passes it on to the rest.
 const leaveTimeout = 3 * gossipInterval
 
 // Leave broadcasts a leave message, so that the members needn't detect a failure. The local replica
@@ -132,11 +133,11 @@ func (m *Membership) Leave() {
 	// Close the port first. To the members a leave message is only a suspicion, and they would keep
 	// this replica for as long as its port is open; see liveness.go.
 	_ = m.port.Close()
-	_ = m.gossip.Leave(leaveTimeout) // the error means that the news is still spreading
+	_ = m.gossip.Leave(leaveTimeout) // a timeout only means that the message is still spreading
 }
 
-// Lost returns the addresses of the members that have gone within the last hour, without a
-// leave message. Such members have crashed, or still run beyond a split.
+// Lost returns the addresses of the members that disappeared within the last hour, without a leave
+// message. Such members have crashed, or still run on the other side of a split.
 func (m *Membership) Lost() []string { return m.lost(m.Roster()) }
 
 func (m *Membership) lost(roster *Roster) []string {
@@ -148,14 +149,15 @@ func (m *Membership) lost(roster *Roster) []string {
 }
 
 // HasClusterKey reports whether the local replica has the digest key of the oldest living replica.
-// All replicas agree on the oldest replica, so at least the oldest replica gets true.
+// All replicas agree on the oldest replica, so the result is true on at least one replica.
 func (m *Membership) HasClusterKey() bool {
 	return m.known.oldest().fingerprint == m.config.Fingerprint
 }
 
-// PortCounts returns how many datagrams and connections of strangers came to the port.
+// PortCounts returns how many datagrams the port has dropped and how many connections it has
+// rejected.
 func (m *Membership) PortCounts() port.Counts { return m.port.Counts() }
 
-// Health is memberlist's score of the local replica. 0 is healthy. Each point up to 7 makes the
-// replica wait longer before a member counts as dead.
+// Health returns memberlist's health score of the local replica. 0 is healthy. Each point up to 7
+// makes the replica wait longer before it declares a member dead.
 func (m *Membership) Health() int { return m.gossip.GetHealthScore() }

@@ -17,16 +17,16 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// formerMemberTTL is how long a replica is remembered after its end. Gossip may be wrong: until then
-// discovery tries to join the replica again.
+// formerMemberTTL is how long a replica is remembered after gossip declares it dead. Gossip may be
+// wrong: until then discovery tries to join the replica again.
 const formerMemberTTL = time.Hour
 
-// memberTable keeps the news of all replicas. memberlist calls the methods of the interfaces
-// Delegate and EventDelegate under a lock of memberlist, so no method may block.
+// memberTable holds the gossiped state of all replicas. It implements memberlist's Delegate and
+// EventDelegate. memberlist calls those methods with its own lock held, so they must not block.
 type memberTable struct {
 	log     *slog.Logger
 	now     func() clock.Instant
-	changes idle.Signal // a replica came, went or changed
+	changes idle.Signal // signaled when a replica joins, leaves or changes
 
 	mu    sync.Mutex
 	own   metadata
@@ -34,15 +34,15 @@ type memberTable struct {
 	added chan struct{} // closed and replaced when an incarnation is added
 }
 
-// memberState is the latest news of an incarnation.
+// memberState is the latest gossiped state of an incarnation.
 type memberState struct {
 	metadata
 	name       string
 	node       string        // the name in memberlist
-	ended      clock.Instant // when gossip gave the incarnation up; 0 if the incarnation is alive
-	seen       clock.Instant // when gossip first told of it
-	isAbsent   bool          // it has failed the roll call, although gossip hasn't given it up
-	wasRemoved bool          // from a roster, at any time
+	ended      clock.Instant // when gossip reported it dead or left; 0 while it is alive
+	seen       clock.Instant // when gossip first reported the incarnation
+	isAbsent   bool          // failed the roll call, although gossip considers it alive
+	wasRemoved bool          // was dropped from the local roster at least once
 }
 
 // member returns the incarnation as a Member without a Peer.
@@ -57,8 +57,8 @@ func newMemberTable(own metadata, log *slog.Logger, now func() clock.Instant) *m
 	return &memberTable{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[replica.Incarnation]memberState{}}
 }
 
-// members returns all living incarnations with the digest key of the local replica, without a Peer.
-// With another key, the same partition has other keys.
+// members returns the live incarnations as Members without a Peer. It omits absent ones, and those
+// with another digest key, which map keys to different partitions.
 func (t *memberTable) members() (members []*Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -71,7 +71,7 @@ func (t *memberTable) members() (members []*Member) {
 }
 
 // oldest returns the metadata of the living incarnation with the lowest generation. Incarnations
-// with another digest key count too.
+// with another digest key are included.
 func (t *memberTable) oldest() metadata {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,9 +85,8 @@ func (t *memberTable) oldest() metadata {
 	return oldest
 }
 
-// addresses returns the addresses of all living incarnations, and the addresses that were
-// lost within the last hour. The address of a replica that has left on purpose, or only asks, isn't
-// lost.
+// addresses returns the addresses of all living incarnations, and the addresses that were lost
+// within the last hour. Replicas that left gracefully or have AskOnly are never considered lost.
 func (t *memberTable) addresses() (alive, lost map[string]bool) {
 	alive, lost = map[string]bool{}, map[string]bool{}
 	t.mu.Lock()
@@ -103,8 +102,8 @@ func (t *memberTable) addresses() (alive, lost map[string]bool) {
 	return alive, lost
 }
 
-// holders returns the other incarnations that can hold buckets and that gossip takes for alive,
-// also absent ones.
+// holders returns the other incarnations that can hold buckets and that gossip considers alive,
+// including those that failed the roll call.
 func (t *memberTable) holders(self replica.Incarnation) map[replica.Incarnation]memberState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -115,8 +114,8 @@ func (t *memberTable) holders(self replica.Incarnation) map[replica.Incarnation]
 	return holders
 }
 
-// countSince returns the number of incarnations that gossip has taken for alive at some time since
-// since, with the local one.
+// countAliveSince returns how many incarnations, including the local one, gossip considered alive
+// at or after the given time.
 func (t *memberTable) countSince(since clock.Instant) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +127,7 @@ func (t *memberTable) countSince(since clock.Instant) (n int) {
 	return n
 }
 
-// setAbsent notes the result of a roll call.
+// setAbsent records the result of a roll call.
 func (t *memberTable) setAbsent(id replica.Incarnation, isAbsent bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -139,7 +138,7 @@ func (t *memberTable) setAbsent(id replica.Incarnation, isAbsent bool) {
 	}
 }
 
-// recordRemoval notes that the next roster lacks a member.
+// recordRemoval records that a member was dropped from the roster.
 func (t *memberTable) recordRemoval(id replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,14 +148,14 @@ func (t *memberTable) recordRemoval(id replica.Incarnation) {
 	}
 }
 
-// hasAnnounced reports whether an incarnation has said that it will leave.
+// hasAnnouncedLeave reports whether an incarnation has announced that it is leaving.
 func (t *memberTable) hasAnnounced(id replica.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.byID[id].leaving
 }
 
-// member returns an incarnation without a Peer, also if gossip has given it up.
+// member returns an incarnation as a Member without a Peer, even if gossip has declared it dead.
 func (t *memberTable) member(id replica.Incarnation) (_ *Member, isKnown bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,7 +172,7 @@ func (t *memberTable) locate(node memberlist.Address) memberlist.Address {
 	return node
 }
 
-// await waits until gossip has told of an incarnation. That usually happens within 0.1 s of a new
+// await waits until gossip has reported an incarnation. That usually happens within 0.1 s of a new
 // member's first call.
 func (t *memberTable) await(ctx context.Context, id replica.Incarnation) (memberState, error) {
 	for {
@@ -205,10 +204,10 @@ func (t *memberTable) ownMetadata() metadata {
 	return t.own
 }
 
-// NodeMeta returns the metadata that memberlist tells of the local replica.
+// NodeMeta returns the metadata that memberlist gossips about the local replica.
 func (t *memberTable) NodeMeta(int) []byte { return t.ownMetadata().encode() }
 
-// NotifyJoin notes a new incarnation. No function besides NotifyJoin, NotifyUpdate and
+// NotifyJoin records a new incarnation. No function besides NotifyJoin, NotifyUpdate and
 // NotifyLeave may read a *memberlist.Node, because memberlist writes to nodes under its lock.
 func (t *memberTable) NotifyJoin(n *memberlist.Node) {
 	name, id, nameErr := port.ParseNodeName(n.Name)
@@ -233,10 +232,11 @@ func (t *memberTable) NotifyJoin(n *memberlist.Node) {
 	t.changes.Send()
 }
 
-// NotifyUpdate notes new metadata.
+// NotifyUpdate records a node's new metadata.
 func (t *memberTable) NotifyUpdate(n *memberlist.Node) { t.NotifyJoin(n) }
 
-// NotifyLeave notes the end of an incarnation, and forgets incarnations that ended long ago.
+// NotifyLeave records that an incarnation died or left, and forgets incarnations that ended long
+// ago.
 func (t *memberTable) NotifyLeave(n *memberlist.Node) {
 	_, number, _ := port.ParseNodeName(n.Name)
 	id, now := replica.Incarnation(number), t.now()

@@ -10,16 +10,16 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// metadata is everything that a replica tells by gossip, besides the name and the incarnation.
+// metadata is everything that a replica gossips about itself, besides its name and incarnation.
 // memberlist allows 512 bytes, and sends all bytes with every change.
 type metadata struct {
-	version     uint8  // received only: the latest version of frames that both replicas know
-	generation  uint64 // about the start, in Unix milliseconds. Of the incarnations of one name, the highest is alive
-	fingerprint uint64 // of the digest key
+	version     uint8  // latest frame version that both replicas support; set only by decoding
+	generation  uint64 // approximate start in Unix ms; the highest wins among incarnations of one name
+	fingerprint uint64 // identifies the digest key
 	leaving     bool
 	askOnly     bool
 	zone        string
-	address     string // IP:port, at which other replicas reach the replica now
+	address     string // currently advertised IP:port
 }
 
 func (d metadata) encode() []byte {

@@ -35,9 +35,10 @@ func (p gossipPort) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 }
 
 const (
-	// tunnelKind is the kind of a call with a message of memberlist.
+	// tunnelKind is the kind of a call that carries a memberlist message.
 	tunnelKind = uint8(pb.CallKind_CALL_GOSSIP)
-	// tunnelTimeout is enough for a new connection. A later message would be useless.
+	// tunnelTimeout bounds a tunneled call. It leaves time to open a connection; a message that
+	// took longer would be stale.
 	tunnelTimeout = time.Second
 )
 
@@ -60,7 +61,7 @@ func (m *Membership) tunnel(message []byte, node string) {
 	})
 }
 
-// receiveTunneled answers a call of tunnel.
+// receiveTunneled handles a tunnelKind call by passing its message to memberlist.
 func (m *Membership) receiveTunneled(ctx context.Context, from uint64, address string, payload []byte) error {
 	var w pb.TunneledGossip
 	if err := proto.Unmarshal(payload, &w); err != nil {

@@ -11,31 +11,32 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// This file decides that a member is gone. Gossip and the roll call only raise the suspicion.
+// This file decides when a member is gone. Gossip and the roll call only raise the suspicion.
 //
 // B is overloaded or frozen, and misses its pings. If A took B's partitions over, both would count
 // the same keys, and their merge would keep only the larger count. But B's kernel still accepts
 // connections, which it wouldn't after a crash. So A probes B's port, and keeps B as a member while
 // the port is open. Meanwhile B's standbys decide, and their reports add up.
 //
-// The same check stops false rumors. C was cut off, has taken all others for dead, and tells them
-// so when it returns. They find each other's ports open, and nothing moves.
+// The same check stops false rumors. C was cut off, has declared all others dead, and tells them so
+// when it returns. They find each other's ports open, and nothing moves.
 
 // recheckInterval is the shortest time between two probes, or two joins, of a suspected member.
 const recheckInterval = 500 * time.Millisecond
 
-// dialRetries is for a port that was open a moment ago. A long overload has hundreds of probes, and
-// one lost packet among them must not start a takeover.
+// dialRetries is how often a failed dial is retried if the port was open a moment ago. A long
+// overload causes hundreds of probes, and one lost packet among them must not start a takeover.
 const dialRetries = 3
 
-// suspicion is the watch over a member that gossip or the roll call has given up.
+// suspicion controls the goroutines that probe and rejoin a member that gossip or the roll call
+// considers dead.
 type suspicion struct {
 	watch context.Context // ends when the member is gone, or no longer suspected
 	end   context.CancelFunc
 }
 
-// withSuspected adds the members of the last roster that are missing from alive, unless they have
-// been found gone. last may be nil.
+// withSuspected returns alive plus the members of the last roster that are missing from it but not
+// yet confirmed dead. It starts and ends their suspicions. last may be nil.
 func (m *Membership) withSuspected(last *Roster, alive []*Member) []*Member {
 	if last == nil {
 		return alive
@@ -63,7 +64,7 @@ func isAccountedFor(member *Member, alive []*Member) bool {
 	})
 }
 
-// suspect returns the suspicion of a member, and begins it if there is none.
+// suspect starts probing a member, unless it is already suspected, and returns its suspicion.
 func (m *Membership) suspect(member *Member) suspicion {
 	s, ok := m.suspicions[member.ID]
 	if ok {
@@ -80,7 +81,7 @@ func (m *Membership) suspect(member *Member) suspicion {
 	return s
 }
 
-// awaitDeath returns when a member is gone, or ctx ends.
+// awaitDeath probes a member's port until the member is confirmed dead or ctx ends.
 func (m *Membership) awaitDeath(ctx context.Context, member *Member) {
 	answered, retries := m.config.Now(), 0
 	for ctx.Err() == nil {
@@ -108,19 +109,19 @@ func (m *Membership) awaitDeath(ctx context.Context, member *Member) {
 	}
 }
 
-// rejoin tells a member that it is suspected, so that it can refute that. memberlist no longer
-// talks to a node that it has given up.
+// rejoin repeatedly joins a suspected member, so that the member learns of the suspicion and can
+// refute it. memberlist no longer contacts a node that it has declared dead.
 func (m *Membership) rejoin(ctx context.Context, member *Member) {
 	for idle.Sleep(ctx, m.config.Lag.Stretch(recheckInterval)) {
 		_ = m.join(member.Address)
 	}
 }
 
-// resumeKind is the kind of the calls of HasStayedMember.
+// resumeKind is the kind of the call that HasStayedMember sends.
 const resumeKind = uint8(pb.CallKind_CALL_RESUME)
 
-// HasStayedMember reports whether all holders of buckets confirm that they have never taken the
-// local replica for dead. It takes one round trip.
+// HasStayedMember reports whether all holders of buckets confirm that they have never removed the
+// local replica from their rosters. It takes one round trip.
 //
 // A wakes from a pause, and must know whether its partitions were taken over meanwhile. Asking only
 // B wouldn't do: B may run on the same machine and have slept through the same pause, while C has

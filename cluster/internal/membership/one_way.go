@@ -14,21 +14,24 @@ import (
 // incoming one.
 
 const (
-	// oneWayWarningDelay is far more than a member needs to hear of a replica and to connect.
+	// oneWayWarningDelay is how long connections must work in only one direction before a warning
+	// is logged. A member needs far less time to learn of a replica and connect.
 	oneWayWarningDelay = 10 * time.Second
-	// desertedTimeout is far more than discovery needs to find a lost member again. After it nobody is
-	// left who could connect, and the last replica must be able to get ready.
+	// oneWayTTL is how long OneWay stays true while no peer is reachable. Discovery finds a lost
+	// member much sooner, so by then nobody is left to connect, and the last replica must be able
+	// to become ready.
 	desertedTimeout = 30 * time.Second
 )
 
 // OneWay reports whether the local replica reaches others, but none of them is connected to it.
-// That is normal for a moment after a join. If it has lasted, the result stays true until a replica
-// connects or none has answered for desertedTimeout, because the members come and go meanwhile.
+// That is normal for a moment after a join. Once it has lasted for oneWayWarningDelay, the result
+// stays true until a replica connects or none has answered for oneWayTTL, because the members come
+// and go meanwhile.
 func (m *Membership) OneWay() bool {
 	return !m.server.HasPeers() && (m.wasOneWay.Load() || m.expectsPeers())
 }
 
-// expectsPeers reports whether a replica answers that should connect to the local one.
+// expectsPeers reports whether any peer is reachable, and so should have connected to this replica.
 func (m *Membership) expectsPeers() bool {
 	roster := m.Roster()
 	if roster.byID[m.Self().ID] == nil { // the members connect to the newer replica with this name
@@ -72,7 +75,8 @@ func (m *Membership) isInboundOnly() bool {
 	return m.server.HasPeers() && len(members) > 1 && !slices.ContainsFunc(members, isConnected)
 }
 
-// warnIfInboundOnly warns once, after the local replica has reached no member for oneWayWarningDelay.
+// warnIfInboundOnly warns once, after the local replica has reached no member for
+// oneWayWarningDelay.
 func (d *discovery) warnIfInboundOnly() {
 	if !d.m.isInboundOnly() {
 		d.inboundOnlySince, d.wasInboundOnly = 0, false

@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// After a silence of Config.Timeout, within these bounds, a peer gets no requests until the
-	// next answer.
+	// A peer that is silent for Config.Timeout, clamped to these bounds, gets no requests until it
+	// answers again.
 	minSilence, maxSilence = 100 * time.Millisecond, time.Second
 
-	// The peer of a former member stays open for peerCloseDelay, because requests may be under way.
+	// The peer of a former member stays open for peerCloseDelay, because requests may be in flight.
 	// A peer that is still alive stays open for peerGracePeriod, because gossip may be wrong.
 	peerCloseDelay  = time.Second
 	peerGracePeriod = 30 * time.Second
@@ -46,7 +46,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 	})
 }
 
-// retire closes the peer of a former member, unless the member returns.
+// retirePeer closes the Peer of a former member after a delay, unless the member has rejoined.
 func (m *Membership) retire(former *Member) {
 	end := m.config.Now().Add(peerGracePeriod)
 	idle.Sleep(m.ctx, max(peerCloseDelay, m.config.Timeout))

@@ -25,18 +25,19 @@ import (
 // whenever a holder has gone, and throughout the longer probation of a crash loop.
 
 const (
-	// probationPeriod is enough for gossip to spread a change, and for the claims that follow.
+	// probationPeriod is the usual length of a probation. It is enough for gossip to spread a
+	// change, and for the claims that follow.
 	probationPeriod = 700 * time.Millisecond
-	// loopProbationPeriod is for a crash loop, in which a newcomer has crashed too. It is enough for
-	// a whole takeover.
+	// loopProbationPeriod is the length of a probation during a crash loop, that is, after a
+	// newcomer has crashed too. It is enough for a whole takeover.
 	loopProbationPeriod = 3 * time.Second
-	// crashMemory is the time after a crash in which newcomers are on probation.
+	// afterCrashPeriod is how long after a crash newcomers are put on probation.
 	crashMemory = 10 * time.Second
 )
 
 // putOnProbation marks the members of the next roster that are on probation.
 func (m *Membership) putOnProbation(last *Roster, next []*Member) {
-	if !m.met.Load() { // then this replica is the newcomer
+	if !m.met.Load() { // this replica is itself the newcomer
 		return
 	}
 	now := m.config.Now()
@@ -59,13 +60,14 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 	for _, member := range next {
 		before := last.byID[member.ID]
 		age := now.Sub(member.seen)
-		// Only a loop that was known when the member joined counts. If A extended a running
-		// probation, while B has missed the first crash and sees no loop, their views would differ
-		// and block all claims for that time.
+		// The long probation applies only if the loop was known when the member joined. If A
+		// extended a running probation, while B has missed the first crash and sees no loop, their
+		// views would differ and block all claims for that time.
 		member.joinedInLoop = isInLoop && (before == nil || before.joinedInLoop)
 		isYoung := age < member.probationLength()
 		// A newcomer that doesn't answer stays on probation, but not forever. If it had crashed,
-		// gossip would give it up within crashMemory. After that, only our link to it can be cut.
+		// gossip would declare it dead within afterCrashPeriod. A longer silence means that only
+		// our link to it is cut.
 		mayHaveCrashed := !before.Reachable() && age < crashMemory
 		// The local replica is missing from the last roster if another one had its name.
 		isNewPeer := before == nil && member.ID != m.Self().ID
@@ -108,8 +110,8 @@ func (m *Member) probationLength() time.Duration {
 	return probationPeriod
 }
 
-// isPredecessor reports whether a crashed member may be from before a restart, and not have started
-// with this replica.
+// isPredecessor reports whether a crashed member may date from before a restart of the cluster: it
+// was never connected, or it started well before this replica.
 func (m *Membership) isPredecessor(crashed *Member) bool {
 	return !crashed.Peer.Health().WasConnected || m.isEstablished(crashed)
 }
@@ -124,7 +126,8 @@ func (m *Membership) isNewCluster(last *Roster, next []*Member) bool {
 // holdingsKind is the kind of a call that asks for Config.HasBuckets.
 const holdingsKind = uint8(pb.CallKind_CALL_HOLDINGS)
 
-// hasBuckets reports whether a member says that it has buckets. The member may be nil.
+// hasBuckets asks a member whether it holds buckets. It returns false if member is nil or doesn't
+// answer.
 func (m *Membership) hasBuckets(member *Member) bool {
 	if !member.Reachable() {
 		return false
@@ -140,7 +143,8 @@ func has(members []*Member, id replica.Incarnation) bool {
 	return slices.ContainsFunc(members, func(member *Member) bool { return member.ID == id })
 }
 
-// crashed returns the members that could hold buckets and have vanished without a word, or seem to.
+// crashed returns the members of last that are missing from next or have become unreachable,
+// without announcing that they would leave. It ignores members with AskOnly.
 func (m *Membership) crashed(last *Roster, next []*Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(last.Members), func(member *Member) bool {
 		if member.Peer == nil || member.AskOnly || m.known.hasAnnounced(member.ID) {

@@ -38,17 +38,17 @@ import (
 // holders that C is absent.
 
 const (
-	// absentProbes is the number of probe intervals for which an absent member has been silent.
-	// memberlist takes as long in a healthy cluster.
+	// minMissedProbes is how many probe intervals a member must be silent before it is marked
+	// absent. memberlist takes as long in a healthy cluster.
 	absentProbes = 5
-	// rollCallPeriod is how long the roll call goes on after gossip has recovered, whose suspicions
-	// run until then.
+	// rollCallPeriod is how long the roll call continues after gossip has recovered. Suspicions
+	// that memberlist raised earlier can take that long to expire.
 	rollCallPeriod = 10 * time.Second
 	// newcomerPeriod is how long a new member is told who is absent. It is enough for several roll
 	// calls.
 	newcomerPeriod = 3 * time.Second
-	// confirmers is the number of living nodes with which a suspicion takes the shortest time: one
-	// has it, and two confirm it.
+	// minConfirmers is how many live nodes memberlist needs to confirm a crash at full speed: one
+	// raises the suspicion, and two confirm it.
 	confirmers = 3
 	// endedNodeTTL is how long memberlist may still count a node that has ended.
 	endedNodeTTL = time.Minute
@@ -56,14 +56,15 @@ const (
 
 // The kinds of calls about a silent member.
 const (
-	probeKind  = uint8(pb.CallKind_CALL_PROBE)  // asks for a ping
-	absentKind = uint8(pb.CallKind_CALL_ABSENT) // tells that it has failed the roll call
+	probeKind  = uint8(pb.CallKind_CALL_PROBE)  // asks the receiver to ping the member
+	absentKind = uint8(pb.CallKind_CALL_ABSENT) // reports that the member failed the roll call
 )
 
-// callRoll calls the roll whenever that is needed, until Close.
+// callRoll probes all holders periodically while gossip may be slow or a member is absent. It runs
+// until Close.
 func (m *Membership) callRoll() {
 	var until clock.Instant
-	silent := map[replica.Incarnation]clock.Instant{} // since when
+	silent := map[replica.Incarnation]clock.Instant{} // when each holder's silence began
 	for m.ctx.Err() == nil {
 		began, roster := m.config.Now(), m.Roster()
 		holders, hasExtras := m.roll(roster), m.hasExtras()
@@ -95,9 +96,9 @@ func (m *Membership) hasAbsent() bool {
 // withoutReplaced removes the replaced incarnations that would get their name back, and marks them
 // as absent. last may be nil.
 //
-// A crash loop has left the incarnations C1, C2 and C3, and gossip happens to give up C3 first. C2
-// would now be the newest of that name and become a member, and after it C1. Each is long dead, and
-// would delay the takeover until gossip gives it up too.
+// A crash loop has left the incarnations C1, C2 and C3, and gossip happens to declare C3 dead
+// first. C2 would now be the newest of that name and become a member, and after it C1. Each is long
+// dead, and would delay the takeover until gossip declares it dead too.
 func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Member) {
 	if last == nil {
 		return alive
@@ -115,8 +116,8 @@ func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Mem
 	return rest
 }
 
-// roll returns the other holders that are members, or would be if they weren't absent. After a
-// crash loop, gossip may know hundreds more.
+// rollCallTargets returns the other holders that are members, or would be if they weren't absent.
+// After a crash loop, gossip may know hundreds more.
 func (m *Membership) roll(roster *Roster) map[replica.Incarnation]memberState {
 	holders := m.known.holders(m.Self().ID)
 	maps.DeleteFunc(holders, func(id replica.Incarnation, s memberState) bool {
@@ -126,8 +127,9 @@ func (m *Membership) roll(roster *Roster) map[replica.Incarnation]memberState {
 	return holders
 }
 
-// hasExtras reports whether gossip takes extras for alive. Newcomers don't count, even on
-// probation: when many starved replicas start, the pings would starve them further.
+// hasExtras reports whether gossip considers any extra alive: a replica with AskOnly, or a replaced
+// incarnation. Newcomers don't count, even on probation: when many starved replicas start, the
+// pings would starve them further.
 func (m *Membership) hasExtras() bool {
 	alive := m.known.members()
 	hasReplaced := len(newest(alive)) < len(alive)
@@ -144,11 +146,11 @@ func (r *Roster) countHolders() (n int) {
 }
 
 // lacksConfirmers reports whether too few holders would be left to confirm a crash, while
-// memberlist counts on other nodes: extras, replicas on probation, or incarnations that have just
-// ended.
+// memberlist expects confirmations from other nodes: extras, replicas on probation, or incarnations
+// that have just ended.
 func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	if m.config.AskOnly {
-		return false // or hundreds of such replicas would ping a small cluster all the time
+		return false // otherwise hundreds of such replicas would ping a small cluster all the time
 	}
 	return holders <= confirmers && m.known.countSince(now.Add(-endedNodeTTL)) > holders
 }
@@ -175,7 +177,8 @@ func (m *Membership) ping(node, address string) (hasAnswered bool) {
 	return err == nil
 }
 
-// judge marks the holders as absent that have been silent for long, if the witnesses agree.
+// confirmAbsences marks a holder as absent, and reports that to the others, if it has been silent
+// for minMissedProbes intervals and the responsive holders can't reach it either.
 func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent map[replica.Incarnation]clock.Instant) {
 	var present, targets []*Member
 	for _, member := range m.Roster().Members {
@@ -192,8 +195,8 @@ func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent m
 	}
 	probers := slices.DeleteFunc(slices.Clone(present), func(member *Member) bool { return member.onProbation })
 	if isMinority := 1+len(probers) < len(targets); isMinority {
-		// If A misses most of the holders, A itself is probably cut off. It leaves the verdict to
-		// gossip, instead of hurrying to take over partitions whose owners are alive.
+		// If A can't reach most of the holders, A itself is probably cut off. It leaves the verdict
+		// to gossip, instead of hurrying to take over partitions whose owners are alive.
 		return
 	}
 	forAll(m, "probing", targets, func(member *Member) {
@@ -204,8 +207,7 @@ func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent m
 	})
 }
 
-// isAbsent asks the witnesses to ping a member. It reports whether all say that they have got no
-// answer.
+// isAbsent asks the probers to ping target, and reports whether all confirm that it didn't answer.
 func (m *Membership) isAbsent(target *Member, probers []*Member) bool {
 	var isInDoubt atomic.Bool
 	forAll(m, "probing", probers, func(prober *Member) {
@@ -216,7 +218,8 @@ func (m *Membership) isAbsent(target *Member, probers []*Member) bool {
 	return !isInDoubt.Load()
 }
 
-// indirectPingFailed reports whether a witness says that it has got no answer from a member.
+// indirectPingFailed asks prober to ping member, and reports whether the ping went unanswered. It
+// returns false if prober itself doesn't answer.
 func (m *Membership) indirectPingFailed(prober, member *Member) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, absentProbes*m.probeInterval())
 	defer cancel()
@@ -225,7 +228,7 @@ func (m *Membership) indirectPingFailed(prober, member *Member) bool {
 	return err == nil && proto.Unmarshal(answer, &result) == nil && !result.Answered
 }
 
-// answerProbe answers a call of misses.
+// answerProbe handles a probeKind call: it pings the named member and returns the result.
 func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	var probe pb.Probe
 	if err := proto.Unmarshal(payload, &probe); err != nil {
@@ -235,8 +238,8 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(state.node, state.address)}), nil
 }
 
-// tellNewcomers reports the absent members to the holders that may have joined too late for the
-// first report.
+// reportAbsentToNewcomers reports the absent members to the holders that may have joined too late
+// for the first report.
 func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant) {
 	var absent []replica.Incarnation
 	var newcomers []*Member
@@ -253,8 +256,8 @@ func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant)
 	forAll(m, "probing", absent, func(id replica.Incarnation) { m.reportAbsent(id, newcomers) })
 }
 
-// reportAbsent tells others that a member has failed the roll call. Whoever misses that waits for
-// gossip.
+// reportAbsent tells others that a member has failed the roll call. Errors are ignored, because
+// gossip will eventually detect the crash too.
 func (m *Membership) reportAbsent(absent replica.Incarnation, others []*Member) {
 	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
 	defer cancel()
@@ -262,7 +265,7 @@ func (m *Membership) reportAbsent(absent replica.Incarnation, others []*Member) 
 	forAll(m, "probing", others, func(other *Member) { _, _ = other.Peer.Call(ctx, absentKind, report) })
 }
 
-// receiveAbsent takes a call of reportAbsent.
+// receiveAbsent handles an absentKind call by marking the reported member as absent.
 func (m *Membership) receiveAbsent(payload []byte) error {
 	var report pb.Probe
 	if err := proto.Unmarshal(payload, &report); err != nil {

@@ -19,7 +19,7 @@ import (
 
 // Member is an incarnation of a replica. Each Roster has new Members, so compare members by ID.
 type Member struct {
-	Name    string // stable over restarts
+	Name    string // stable across restarts
 	ID      replica.Incarnation
 	Address string          // host:port
 	Leaving bool            // the member hands its partitions over and takes no more
@@ -28,12 +28,12 @@ type Member struct {
 	Peer    *transport.Peer // nil for the local replica
 
 	onProbation      bool          // the member holds no buckets yet; see probation.go
-	joinedAfterCrash bool          // it has started just after a crash
-	joinedInLoop     bool          // it has started during a crash loop that still lasts
-	seen             clock.Instant // when gossip first told of the incarnation
+	joinedAfterCrash bool          // the member started just after a crash
+	joinedInLoop     bool          // the member started during a crash loop that is still going on
+	seen             clock.Instant // when gossip first reported the incarnation
 	generation       uint64        // orders the incarnations of one name
-	version          uint8         // the latest version of the protocol that the member knows
-	// reported identifies the member's view, as far as the member has told; nil before.
+	version          uint8         // the latest frame version that both replicas support
+	// reportedView holds the view hashes from the member's last answer to a probe, or nil.
 	reported atomic.Pointer[hashes]
 }
 
@@ -57,19 +57,20 @@ func (m *Member) IsSlow() bool {
 	return isLate && !h.IsCutOff
 }
 
-// AcceptsPartitions reports whether the member takes partitions and copies. m may be nil.
+// AcceptsPartitions reports whether the member may receive partitions and standby copies. m may be
+// nil.
 func (m *Member) AcceptsPartitions() bool { return m != nil && !m.Leaving && m.canHold() }
 
 // canHold reports whether the member takes part in the ownership of partitions.
 func (m *Member) canHold() bool { return !m.AskOnly && !m.onProbation }
 
-// newerThan orders incarnations of one name. Equal generations are unlikely; then the id
-// decides.
+// newerThan reports whether m is a later incarnation than other, which has the same name. The ID
+// breaks the unlikely tie between generations.
 func (m *Member) newerThan(other *Member) bool {
 	return cmp.Or(cmp.Compare(m.generation, other.generation), cmp.Compare(m.ID, other.ID)) > 0
 }
 
-// sameAs reports whether the news of the member is unchanged.
+// sameAs reports whether m and other are the same incarnation in the same state.
 func (m *Member) sameAs(other *Member) bool {
 	return m.ID == other.ID && m.Name == other.Name && m.Address == other.Address && m.Leaving == other.Leaving && m.generation == other.generation &&
 		m.onProbation == other.onProbation
@@ -83,17 +84,17 @@ type Roster struct {
 	// Members are sorted by name, and include the local replica until a newer incarnation has
 	// the same name.
 	Members []*Member
-	// Table assigns the partitions to the members that take them, at most ring.MaxMembers.
+	// Table assigns the partitions to the members that accept them, at most ring.MaxMembers.
 	Table *ring.Table
-	// Hash is equal for equal sets of incarnations, and otherwise different.
+	// Hash identifies the set of incarnations in Members.
 	Hash uint64
 
 	assigned  []*Member // the members of Table, in the same order
 	byID      map[replica.Incarnation]*Member
-	connected map[replica.Incarnation]*Member // with an open Peer, also if gossip has given the member up
-	made      clock.Instant                   // on the clock Config.Now
-	largest   int                             // see Size
-	hasLost   bool                            // Lost wasn't empty when the roster was made
+	connected map[replica.Incarnation]*Member // members with an open Peer, including former members
+	made      clock.Instant                   // read from Config.Now
+	largest   int                             // the previous roster's Size when this one was built
+	hasLost   bool                            // Lost wasn't empty when the roster was built
 }
 
 // newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the
@@ -111,7 +112,7 @@ func newest(alive []*Member) (members []*Member) {
 	return members
 }
 
-// newRoster makes a roster of the newest of all living incarnations.
+// newRoster builds a roster from the newest incarnation of each name in alive.
 func newRoster(tables *ring.Builder, alive []*Member) (*Roster, error) {
 	r := &Roster{byID: map[replica.Incarnation]*Member{}}
 	for _, m := range newest(alive) {
@@ -122,7 +123,7 @@ func newRoster(tables *ring.Builder, alive []*Member) (*Roster, error) {
 		}
 	}
 	r.Hash = hashOf(slices.Collect(maps.Keys(r.byID)))
-	if len(r.assigned) == 0 { // nobody takes partitions, but a table needs members
+	if len(r.assigned) == 0 { // nobody accepts partitions, but a table needs members
 		r.assigned = r.Members
 	}
 	r.assigned = r.assigned[:min(len(r.assigned), ring.MaxMembers)]
@@ -150,7 +151,7 @@ func (r *Roster) WithoutSelf() (*Roster, error) {
 	return newRoster(new(ring.Builder), slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return m.Peer == nil }))
 }
 
-// View returns what the roster means for the ownership of partitions.
+// View converts the roster to the form that the ownership protocol uses.
 func (r *Roster) View() replica.View {
 	view := replica.View{Assigned: make([]replica.Incarnation, ring.Partitions), Zones: map[replica.Incarnation]string{}}
 	for _, m := range r.Members {
@@ -174,7 +175,7 @@ func (r *Roster) View() replica.View {
 	return view
 }
 
-// takerID returns the id of a member that takes partitions, and otherwise 0.
+// acceptingID returns m's ID if m accepts partitions, and otherwise 0.
 func takerID(m *Member) replica.Incarnation {
 	if !m.AcceptsPartitions() {
 		return 0
@@ -185,8 +186,8 @@ func takerID(m *Member) replica.Incarnation {
 // Assigned returns the member to which the ring assigns the partition.
 func (r *Roster) Assigned(partition int) *Member { return r.assigned[r.Table.OwnerIndex(partition)] }
 
-// Standby returns the assigned owner of the partition in a cluster without the zone of
-// Assigned(partition), or nil.
+// Standby returns the partition's standby, or nil. That is the member that would be assigned the
+// partition if the assigned owner's zone failed.
 func (r *Roster) Standby(partition int) *Member {
 	i, found := searchName(r.assigned, r.Table.Standby(partition))
 	if !found {
@@ -195,8 +196,8 @@ func (r *Roster) Standby(partition int) *Member {
 	return r.assigned[i]
 }
 
-// ByID returns the member with the id, or nil. A member that gossip has given up is found as
-// long as its Peer is alive, because gossip may be wrong.
+// ByID returns the member with the id, or nil. A member that gossip has declared dead is still
+// returned while its Peer is reachable, because gossip may be wrong.
 func (r *Roster) ByID(id replica.Incarnation) *Member {
 	if m := r.byID[id]; m != nil {
 		return m
@@ -245,7 +246,8 @@ func (r *Roster) Size(now clock.Instant) int {
 	return max(r.largest, len(r.Members))
 }
 
-// Tried reports whether the local replica has tried to connect to every member that it may ask.
+// HasDialedAll reports whether the first connection attempt to each member has finished. It ignores
+// members with AskOnly.
 func (r *Roster) Tried() bool {
 	return !slices.ContainsFunc(r.Members, func(m *Member) bool {
 		return m.Peer != nil && !m.AskOnly && m.Peer.Health().State == transport.Connecting
@@ -262,8 +264,7 @@ func (r *Roster) Grace() (grace time.Duration) {
 	return grace
 }
 
-// hasMembers reports whether the roster has exactly these members, with the same news. r may be
-// nil.
+// hasMembers reports whether the roster has exactly these members, in the same state. r may be nil.
 func (r *Roster) hasMembers(members []*Member) bool {
 	return r != nil && slices.EqualFunc(r.Members, members, (*Member).sameAs)
 }

@@ -1,6 +1,6 @@
 package membership
 
-// logChanges tells who has joined, who is leaving, and who is gone. last is nil before the first
+// logChanges logs who has joined, who is leaving, and who is gone. last is nil before the first
 // roster.
 func (m *Membership) logChanges(last, next *Roster) {
 	if last == nil {
@@ -12,7 +12,7 @@ func (m *Membership) logChanges(last, next *Roster) {
 			continue
 		}
 		about := log.With("replica", member.Name, "address", member.Address)
-		// The roster may lack the announcement, if the leave message has followed it at once.
+		// The roster may lack the announcement, if the leave message followed it immediately.
 		switch {
 		case member.AskOnly || m.known.hasAnnounced(member.ID):
 			about.Info("a replica has left")
@@ -37,9 +37,9 @@ func (m *Membership) logChanges(last, next *Roster) {
 	m.checkName(last, next)
 }
 
-// checkName warns if a newer replica has taken the name of the local replica.
+// warnIfNameTaken warns if a newer replica has taken the name of the local replica.
 func (m *Membership) checkName(last, next *Roster) {
-	if m.known.ownMetadata().leaving { // the successor may have the name
+	if m.known.ownMetadata().leaving { // a leaving replica expects its successor to take the name
 		return
 	}
 	self := m.Self()

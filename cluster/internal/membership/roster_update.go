@@ -10,14 +10,14 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 )
 
-// Gossip reports changes in bursts. A new view is made after debounceDelay without a change, and at
-// the latest maxDebounceDelay after the first change.
+// Gossip reports changes in bursts. A new view is built after debounceDelay without a change, and
+// at the latest maxDebounceDelay after the first change.
 const (
 	debounceDelay    = 50 * time.Millisecond
 	maxDebounceDelay = 500 * time.Millisecond
 )
 
-// follow makes a new view after every change that gossip reports.
+// followGossip rebuilds the roster after each burst of changes that gossip reports.
 func (m *Membership) follow() {
 	for m.awaitChange() {
 		debounce(m.ctx, m.known.changes)
@@ -30,7 +30,8 @@ func (m *Membership) follow() {
 	}
 }
 
-// awaitChange waits until the next view may differ. The result is false after Close.
+// awaitChange waits until gossip reports a change or a probation may have ended. It returns false
+// after Close.
 func (m *Membership) awaitChange() bool {
 	if slices.ContainsFunc(m.Roster().Members, func(member *Member) bool { return member.onProbation }) {
 		return idle.WaitAtMost(m.ctx, m.known.changes, debounceDelay)
@@ -53,8 +54,8 @@ func debounce(ctx context.Context, changes <-chan struct{}) {
 	}
 }
 
-// update makes a view of all living replicas, and publishes the view after a change. Open calls
-// update first, and then only follow.
+// updateRoster builds a roster of all live replicas, and publishes it if it changed. Open calls it
+// once; after that only followGossip does.
 func (m *Membership) update() error {
 	last := m.Roster()
 	alive := newest(m.withoutReplaced(last, m.withSuspected(last, m.known.members())))
@@ -75,20 +76,21 @@ func (m *Membership) update() error {
 	m.publish(next)
 	m.published.Send()
 	m.changed(next)
-	// Set met only after changed has delivered the new view, because met can make the replica
-	// Formed. If it were Formed while ownership still has the view with one member, it would take
-	// all partitions for itself.
+	// Set hasMetPeer only after onChange has delivered the new view, because the flag can make the
+	// replica Formed. If it were Formed while ownership still has the view with one member, it
+	// would take all partitions for itself.
 	if len(next.Members) > 1 {
 		m.met.Store(true)
 	}
-	if m.met.Load() { // until then discovery has shorter pauses anyway
+	if m.met.Load() { // until then discovery searches frequently anyway
 		m.search.Send()
 	}
 	m.logChanges(last, next)
 	return nil
 }
 
-// publish connects to the members of a view and makes the view the present one.
+// publish connects to the members of next, makes it the current roster, and retires the peers of
+// removed members.
 func (m *Membership) publish(next *Roster) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// Without Config.TLS, each incarnation makes a certificate for itself, and signs the certificate
-// with a key that is derived from the secret. Only memory has the private key.
+// Without Config.TLS, each incarnation generates its own certificate, and signs it with a key
+// derived from the secret. The private key exists only in memory.
 
 var errCertificate = errors.New("the certificate of the other end doesn't belong to this cluster; replicas need the same Secret and Cluster")
 
-// newCertificate returns the configuration of both ends, with a new certificate under the first
-// keys. Certificates under any of the keys are accepted.
+// newCertificate returns a TLS configuration for both client and server, with a new certificate
+// signed by accepted[0]. It accepts certificates signed by any of the keys.
 func newCertificate(accepted []keys) (*tls.Config, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{NotAfter: time.Unix(1<<33, 0)} // only the signature counts
+	template := &x509.Certificate{NotAfter: time.Unix(1<<33, 0)} // only the signature is verified
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, accepted[0].authority)
 	if err != nil {
 		return nil, err

@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// Any host that reaches the port can open connections. connLimit bounds the connections, and
-// most of all those without a valid hello. The hello of a replica comes within milliseconds, so
-// with too many connections connLimit closes the oldest stranger of the host with most strangers.
+// Any host that reaches the port can open connections. connLimit bounds their number, especially
+// that of strangers: connections that haven't sent a valid hello. A replica sends its hello within
+// milliseconds, so at a bound connLimit closes the oldest stranger of the host with the most
+// strangers.
 const (
 	maxStrangers        = 256 // connections without a valid hello
 	maxStrangersPerHost = 128 // an IPv6 /64 counts as one host
@@ -25,7 +26,7 @@ type connLimit struct {
 	closed atomic.Bool
 
 	mu        sync.Mutex
-	open      int            // all connections
+	open      int            // number of open connections, including strangers
 	strangers []*limitedConn // oldest first
 }
 
@@ -34,7 +35,7 @@ type limitedConn struct {
 	net.Conn
 	limit  *connLimit
 	host   netip.Prefix
-	closed bool // belongs to limit.mu
+	closed bool // guarded by limit.mu
 }
 
 func (l *connLimit) Accept() (net.Conn, error) {
@@ -54,7 +55,7 @@ func (l *connLimit) Accept() (net.Conn, error) {
 	}
 }
 
-// Close closes the listener, and ends all handshakes.
+// Close closes the listener, and aborts all pending handshakes.
 func (l *connLimit) Close() error {
 	l.closed.Store(true)
 	err := l.Listener.Close()
@@ -70,7 +71,8 @@ func (l *connLimit) Close() error {
 // IsClosed reports whether Close was called.
 func (l *connLimit) IsClosed() bool { return l.closed.Load() }
 
-// add counts a connection, and returns the connection to close in exchange, or nil.
+// add registers c as a stranger. If that exceeds a bound, it returns the connection to close, which
+// may be c itself.
 func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,7 +96,7 @@ func (l *connLimit) admit(c *limitedConn) {
 	l.removeStranger(c)
 }
 
-// removeStranger needs l.mu.
+// removeStranger removes c from l.strangers. l.mu is held.
 func (l *connLimit) removeStranger(c *limitedConn) {
 	l.strangers = slices.DeleteFunc(l.strangers, func(o *limitedConn) bool { return o == c })
 }
@@ -123,11 +125,12 @@ func hostOf(a net.Addr) netip.Prefix {
 	return host
 }
 
-// acceptedConn is a connection as gRPC's server has it. The server clears the deadline after
-// ServerHandshake, also if memberlist has the connection and a deadline of its own by then.
+// acceptedConn is the connection that gRPC's server sees. It ignores SetDeadline once it is handed
+// to memberlist, because gRPC clears the deadline after ServerHandshake, and would erase
+// memberlist's.
 type acceptedConn struct {
 	*limitedConn
-	dispatched atomic.Bool // memberlist has the connection
+	dispatched atomic.Bool // the connection was handed to memberlist
 }
 
 // SetDeadline implements net.Conn.

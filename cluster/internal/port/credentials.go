@@ -24,21 +24,20 @@ const (
 	protocolGossip   = "shoal-gossip/1"
 )
 
-// Credentials returns the credentials of gRPC, for the server and for a client. A client closes the
+// Credentials returns gRPC transport credentials for a server or a client. A client closes the
 // connection unless the given incarnation answers. gRPC reads the first bytes of the server before
-// it opens a stream, so no request reaches another incarnation. The incarnation has no meaning for
-// a server.
+// it opens a stream, so no request reaches another incarnation. A server ignores remote.
 func (p *Port) Credentials(remote uint64) credentials.TransportCredentials {
 	return portCredentials{p, remote}
 }
 
-// authInfo is what the handshake of a server has proved.
+// authInfo is the identity of a client, as verified by the server's handshake.
 type authInfo struct {
 	credentials.TLSInfo
 	incarnation uint64
 }
 
-// Identify returns the incarnation of a peer that a server with Credentials has admitted.
+// Identify returns the incarnation of a gRPC client. The server must use [Port.Credentials].
 func Identify(p *peer.Peer) uint64 { return p.AuthInfo.(authInfo).incarnation }
 
 type portCredentials struct {
@@ -46,7 +45,8 @@ type portCredentials struct {
 	remote uint64
 }
 
-// ServerHandshake lets gRPC have a connection for requests, and memberlist a connection for gossip.
+// ServerHandshake authenticates a connection. It returns a request connection to gRPC, and hands a
+// gossip connection to memberlist.
 func (c portCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	p, accepted := c.port, raw.(*acceptedConn)
 	conn, err := p.accept(accepted.limitedConn)
@@ -70,8 +70,8 @@ func (p *Port) recordRejection(from net.Addr, err error) {
 	if p.IsClosed() {
 		return
 	}
-	// A health check hangs up, and so does a member that wants the previous replica at this
-	// address.
+	// Ignore clients that hang up. Health checks do that, and so does a member that expected the
+	// previous replica at this address.
 	for _, hangUp := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
 		if errno.Is(err, hangUp) {
 			return
@@ -85,11 +85,11 @@ func (p *Port) recordRejection(from net.Addr, err error) {
 	p.config.Log.Warn("rejected a connection; it comes from a replica with another Secret or Cluster, or from another program", "from", from.String(), "error", bounded.Text(err.Error()))
 }
 
-// accept makes the handshake of a server, and checks the hello of the client. gRPC has set a
+// accept performs the server's TLS handshake, and verifies the client's hello. gRPC has set a
 // deadline.
 func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	defer recoverUser(&err)
-	began := time.Now() // a client ends the handshake first
+	began := time.Now() // a client may send its hello before our handshake returns
 	secure := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -109,7 +109,7 @@ func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	return conn, err
 }
 
-// ClientHandshake connects gRPC with another replica.
+// ClientHandshake secures a gRPC connection to another replica.
 func (c portCredentials) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, err := c.port.connect(ctx, raw, protocolRequests, c.remote)
 	if err != nil {
@@ -118,7 +118,7 @@ func (c portCredentials) ClientHandshake(ctx context.Context, _ string, raw net.
 	return conn, credentials.TLSInfo{State: conn.ConnectionState()}, nil
 }
 
-// connect makes the handshake of a client.
+// connect performs the client's TLS handshake, and sends the hello.
 func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remote uint64) (_ *conn, err error) {
 	defer recoverUser(&err)
 	config, err := p.tlsConfig(nil, protocol)
@@ -157,7 +157,7 @@ func (c portCredentials) Info() credentials.ProtocolInfo {
 // Clone implements credentials.TransportCredentials.
 func (c portCredentials) Clone() credentials.TransportCredentials { return c }
 
-// OverrideServerName implements credentials.TransportCredentials. Names have no meaning here.
+// OverrideServerName implements credentials.TransportCredentials. It does nothing.
 func (c portCredentials) OverrideServerName(string) error { return nil }
 
 // Dial connects to another replica over TCP, for a gRPC client with Credentials.

@@ -23,17 +23,18 @@ const (
 	nonceBytes       = 12
 	tagBytes         = 16
 
-	// Overhead is the difference between the sizes of a datagram and of the message.
+	// Overhead is the number of bytes that a datagram adds to its message.
 	Overhead = incarnationBytes + nonceBytes + timeBytes + incarnationBytes + tagBytes
 
-	// maxDatagram is more than the largest datagram of memberlist, see Config.UDPBufferSize there.
+	// maxDatagramBytes is the size of the read buffer. It exceeds memberlist's
+	// Config.UDPBufferSize.
 	maxDatagram = 2048
 
-	// maxAge is how late or early a datagram may come. memberlist remembers dead members for 30 s
-	// (GossipToTheDeadTime). So a recorded datagram never brings a dead member back.
+	// maxDatagramAge is how late or early a datagram may arrive. memberlist remembers dead members
+	// for 30 s (GossipToTheDeadTime). So a replayed datagram never brings a dead member back.
 	maxAge = 12 * time.Second
 
-	// errorPause follows a failed read, so that a broken socket doesn't fill a core.
+	// readRetryDelay is the wait after a failed read, so that a broken socket causes no busy loop.
 	errorPause = 10 * time.Millisecond
 )
 
@@ -42,7 +43,7 @@ var (
 	errPredecessor = errors.New("the datagram is for a replica that had this address before")
 )
 
-// sealFor returns the datagram with a message for an incarnation.
+// sealFor encrypts a message into a datagram that only the given incarnation accepts.
 func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 	plain := binary.BigEndian.AppendUint64(nil, uint64(p.now()))
 	plain = binary.BigEndian.AppendUint64(plain, receiver)
@@ -50,8 +51,9 @@ func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 	return p.seal.Seal(b, nil, append(plain, message...), nil)
 }
 
-// open returns the message of a datagram, in new memory, if another replica has sealed the datagram
-// for the local incarnation at most maxAge ago. The errors are errStranger and errPredecessor.
+// openDatagram decrypts a datagram into a new buffer, and returns its message. It fails with
+// errStranger or errPredecessor unless a replica sealed the datagram for this incarnation at most
+// maxDatagramAge ago.
 func (p *Port) open(b []byte) (message []byte, err error) {
 	if len(b) < Overhead {
 		return nil, errStranger
@@ -68,13 +70,14 @@ func (p *Port) open(b []byte) (message []byte, err error) {
 		if p.hasMet(receiver) {
 			return nil, errStranger
 		}
-		return nil, errPredecessor // gossip writes to it for a while, even this replica's own
+		return nil, errPredecessor // for a while all replicas, even this one, still gossip to it
 	}
 	p.update(sender, func(r *remote) { r.tunnel.recordDatagram() })
 	return plain[timeBytes+incarnationBytes:], nil
 }
 
-// isFresh reports whether a datagram is at most maxAge old. sent is the sender's clock in ms.
+// isFresh reports whether a datagram is at most maxDatagramAge old. sent is the sender's clock in
+// ms.
 func (p *Port) isFresh(sender uint64, sent int64) bool {
 	r := p.remoteOf(sender)
 	// A datagram has no certificate. So under Config.TLS the sender needs a recent connection, or a
@@ -89,8 +92,8 @@ func (p *Port) isFresh(sender uint64, sent int64) bool {
 // hasMet reports whether an incarnation has sent a hello.
 func (p *Port) hasMet(incarnation uint64) bool { return !p.remoteOf(incarnation).greeted.IsZero() }
 
-// unseal returns the plain text of a datagram from the sender, or nil. Datagrams are so rare that
-// keys need no cache.
+// unseal tries each accepted key on a datagram, and returns the plaintext or nil. Datagrams are
+// rare enough to derive the sender's key each time.
 func (p *Port) unseal(sender uint64, b []byte) []byte {
 	for _, k := range p.keys {
 		if plain, err := k.datagramKey(sender).Open(nil, nil, b, nil); err == nil {

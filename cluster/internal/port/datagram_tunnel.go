@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A firewall may let only TCP pass. memberlist then probes over new connections, but tells no news
-// and refutes no suspicion. So package membership has a tunnel to each member: a connection that
-// stays open. While datagrams may get lost, each message also goes through the tunnel.
+// A firewall may let only TCP pass. memberlist then probes over new connections, but spreads no
+// updates and refutes no suspicion. So package membership has a tunnel to each member: a connection
+// that stays open. While datagrams may get lost, each message also goes through the tunnel.
 //
 //	condition for a member                                                         state
 //	no datagram has come since the last gossip stream, opened by either end        TunnelBothWays
@@ -27,26 +27,26 @@ type Tunnel uint8
 // The states of a tunnel.
 const (
 	NoTunnel       Tunnel = iota
-	TunnelOneWay          // the member may get no datagrams
-	TunnelBothWays        // the local replica may get no datagrams either
+	TunnelOneWay          // datagrams may not be reaching the member
+	TunnelBothWays        // datagrams may not be reaching the local replica either
 )
 
-// closeAfter is the number of datagrams that end TunnelOneWay. A single datagram is too few,
-// because the member sends each tunneled message also as a datagram.
+// datagramsToCloseTunnel is how many datagrams must arrive to end TunnelOneWay. A single datagram
+// is too few, because the member sends each tunneled message also as a datagram.
 const closeAfter = 3
 
 // tunnel is the state of the tunnel to a member.
 type tunnel struct {
-	lacksDatagram bool // since the last gossip stream
-	wanted        int  // datagrams until the member's wish for the tunnel ends
-	received      int  // messages since datagrams have been missing for maxAge
+	lacksDatagram bool // no datagram has arrived since the last gossip stream
+	wanted        int  // datagrams that must still arrive to end TunnelOneWay
+	received      int  // tunneled messages received after maxDatagramAge without a datagram
 	lastDatagram  time.Time
 }
 
 func (t *tunnel) recordDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0), lastDatagram: time.Now()} }
 
-// warnAfter is the number of tunneled messages without a datagram in between that proves a
-// firewall.
+// minTunneledToWarn is how many tunneled messages must arrive without a datagram in between before
+// the port warns that UDP is blocked.
 const warnAfter = 10
 
 // TunnelTo returns the state of the tunnel to an incarnation.
@@ -62,7 +62,7 @@ func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
 	return t
 }
 
-// ReceiveTunneled gives memberlist a copy of a message from a member, like the message of a
+// ReceiveTunneled passes a copy of a tunneled message to memberlist, as if it had arrived in a
 // datagram. t is the state of the tunnel at the member.
 func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net.Addr, t Tunnel, message []byte) {
 	tunneled := 0
@@ -70,7 +70,7 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 		if t == TunnelBothWays {
 			r.tunnel.wanted = closeAfter
 		}
-		if time.Since(r.tunnel.lastDatagram) > maxAge { // in an overload, messages come in bunches
+		if time.Since(r.tunnel.lastDatagram) > maxAge { // in an overload, messages arrive in bursts
 			r.tunnel.received++
 		}
 		tunneled = r.tunnel.received
@@ -86,8 +86,9 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 	}
 }
 
-// openTunnel follows each gossip stream, because memberlist opens a stream if a probe has no
-// answer.
+// openTunnel enables the tunnel to an incarnation until a datagram arrives from it. It is called
+// for each gossip stream, because memberlist falls back to a stream when a UDP probe goes
+// unanswered.
 func (p *Port) openTunnel(incarnation uint64) {
 	p.update(incarnation, func(r *remote) { r.tunnel.lacksDatagram = true })
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/lag"
 )
 
-// This file and datagram.go have the methods of memberlist.NodeAwareTransport.
+// This file and datagram.go implement memberlist.NodeAwareTransport.
 var _ memberlist.NodeAwareTransport = (*Port)(nil)
 
 const (
-	// maxGossip bounds the bytes from a gossip stream: the news of 5000 members about each other.
+	// maxGossipBytes bounds the bytes read from a gossip stream. It fits the state of 5000 members.
 	maxGossip = 4 << 20
-	// compressed is the first byte of memberlist's compressed messages. No replica compresses, and
-	// a short message could unpack to gigabytes.
+	// compressedMsgType is the first byte of memberlist's compressed messages. They are rejected,
+	// because no replica compresses, and a short message could unpack to gigabytes.
 	compressed = 9
 )
 
@@ -30,16 +30,16 @@ var errGossip = errors.New("cluster: a gossip stream is too long or compressed")
 // gossipConn is a connection for memberlist.
 type gossipConn struct {
 	*conn
-	read    int           // bytes
-	timeout time.Duration // the shortest deadline
-	stop    func() bool   // ends the wait for Shutdown
+	read    int           // bytes read so far
+	timeout time.Duration // the minimum time that SetDeadline allows
+	stop    func() bool   // unregisters the callback that closes the connection at Shutdown
 }
 
 func (p *Port) newGossipConn(c *conn, timeout time.Duration) *gossipConn {
 	return &gossipConn{conn: c, timeout: timeout, stop: context.AfterFunc(p.ctx, func() { _ = c.Close() })}
 }
 
-// SetDeadline implements net.Conn, but leaves at least c.timeout.
+// SetDeadline sets the deadline to t, or to c.timeout from now if that is later.
 func (c *gossipConn) SetDeadline(t time.Time) error {
 	return c.conn.SetDeadline(time.Now().Add(max(time.Until(t), c.timeout)))
 }
@@ -110,7 +110,8 @@ func (p *Port) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return net.ParseIP(ip), port, nil
 }
 
-// WriteTo fails, because memberlist always knows the name of the receiver.
+// WriteTo always fails, because a datagram can't be sealed without the receiver's name. memberlist
+// calls WriteToAddress instead.
 func (p *Port) WriteTo(message []byte, address string) (time.Time, error) {
 	return p.WriteToAddress(message, memberlist.Address{Addr: address})
 }

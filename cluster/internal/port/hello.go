@@ -17,9 +17,9 @@ import (
 //	incarnation (8) | clock in ms (8) | tag (16)
 //
 // The tag proves that the sender knows the secret, because with Config.TLS a certificate doesn't.
-// The clock tells the age of datagrams, so the clocks of two hosts needn't agree. A stranger on the
-// path can delay a hello. So the clock counts as read at the earliest possible time, and a delay
-// only makes datagrams look older.
+// The clock lets the receiver compute the age of datagrams, so the clocks of two hosts needn't
+// agree. An attacker on the path can delay a hello. So the receiver assumes that the clock was read
+// at the earliest possible time, and a delay only makes datagrams look older.
 const helloBytes = incarnationBytes + timeBytes + tagBytes
 
 var (
@@ -28,7 +28,7 @@ var (
 	errIncarnation = errors.New("another replica has the address")
 )
 
-// ErrSelf ends a connection of a replica with itself, or with a stranger who sends the hello back.
+// ErrSelf is returned when a replica connects to itself, or a stranger echoes its hello.
 var ErrSelf = errors.New("the address belongs to this replica")
 
 // maxConnAge is the age at which connections under Config.TLS are closed. Then the peers connect
@@ -40,13 +40,13 @@ const maxConnAge = 10 * time.Minute
 type conn struct {
 	*tls.Conn
 	port    *Port
-	remote  uint64      // the incarnation of the other end; 0 before the hello, unless a certain replica is meant
-	began   time.Time   // the hello of the other end is no older
-	greeted bool        // the hello of the other end is valid
+	remote  uint64      // the other end's incarnation; before its hello, the expected one or 0 for any
+	began   time.Time   // the earliest time at which the other end can have sent its hello
+	greeted bool        // the other end has sent a valid hello
 	expiry  *time.Timer // closes the connection at maxConnAge; nil without Config.TLS
 }
 
-// newConn sends the hello after the handshake.
+// newConn wraps a connection whose TLS handshake is complete, and sends the hello.
 func (p *Port) newConn(c *tls.Conn, remote uint64, began time.Time) (*conn, error) {
 	state := c.ConnectionState()
 	if state.NegotiatedProtocol == "" { // crypto/tls rejects a wrong protocol, but not a missing protocol
@@ -63,7 +63,7 @@ func (p *Port) newConn(c *tls.Conn, remote uint64, began time.Time) (*conn, erro
 	}
 	n := &conn{Conn: c, port: p, remote: remote, began: began}
 	if p.config.TLS != nil {
-		// Not all connections of a cluster should break at the same time.
+		// Add jitter, so that a cluster's connections don't all expire at once.
 		n.expiry = time.AfterFunc(maxConnAge*9/10+rand.N(maxConnAge/10), func() { _ = c.Close() })
 	}
 	return n, nil
@@ -77,7 +77,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// tag returns the proof for a hello. The proof is valid for one connection (RFC 9266).
+// tag returns the MAC that authenticates a hello. It is bound to one TLS connection (RFC 9266).
 func (k *keys) tag(state *tls.ConnectionState, hello []byte) ([]byte, error) {
 	binding, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	if err != nil {
@@ -86,8 +86,8 @@ func (k *keys) tag(state *tls.ConnectionState, hello []byte) ([]byte, error) {
 	return mac(k.hello, append(binding, hello...))[:tagBytes], nil
 }
 
-// Read checks the hello of the other end first, and then returns the bytes behind the hello. So the
-// client needn't wait for the hello before the first request.
+// Read implements net.Conn. The first call consumes and verifies the other end's hello, so a client
+// can write without waiting for it.
 func (c *conn) Read(b []byte) (int, error) {
 	if !c.greeted {
 		if err := c.greet(); err != nil {
@@ -97,7 +97,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// greet reads and checks the hello of the other end. After an error the connection is closed.
+// readHello reads and verifies the other end's hello. It closes the connection on error.
 func (c *conn) greet() error {
 	var hello [helloBytes]byte
 	_, err := io.ReadFull(c.Conn, hello[:])

@@ -9,7 +9,7 @@ import (
 	"encoding/binary"
 )
 
-// publicSecret is the secret of clusters without a secret. So such clusters have the same protocol,
+// publicSecret is used when no secret is configured. Such clusters still speak the same protocol,
 // and clusters with different names stay apart.
 const publicSecret = "this cluster has no secret"
 
@@ -28,7 +28,7 @@ func mac(key, text []byte) []byte {
 	return h.Sum(nil)
 }
 
-// keys are the keys that follow from one secret.
+// keys are the keys derived from one secret.
 type keys struct {
 	datagrams []byte
 	hello     []byte
@@ -52,7 +52,7 @@ func (k *keys) datagramKey(sender uint64) cipher.AEAD {
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block) // the only form that FIPS 140 mode allows
 	if err != nil {
-		panic(err) // only for another cipher than AES
+		panic(err) // only for a cipher other than AES
 	}
 	return aead
 }

@@ -1,5 +1,5 @@
 // Package port opens the only port of a replica. Gossip (UDP and TCP) and requests (gRPC over TCP)
-// share the number.
+// share one port number.
 //
 //	p, err := port.Open(port.Config{Bind: "0.0.0.0:7946", Incarnation: id, Secret: secret, ...})
 //	gossip, err := memberlist.Create(&memberlist.Config{Transport: p, ...})
@@ -34,13 +34,13 @@ import (
 // Config configures a Port.
 type Config struct {
 	Bind        string // host:port; port 0 takes any free port
-	Incarnation uint64 // of the local replica, not 0
+	Incarnation uint64 // identifies the local replica; must not be 0
 	Cluster     string // the name of the cluster
 	// Secret authenticates replicas. Without a Secret, every program that knows Cluster can be a
 	// replica. AcceptSecrets are accepted from other replicas besides Secret.
 	Secret        []byte
 	AcceptSecrets [][]byte
-	TLS           *tls.Config // the user's certificates; nil means certificates under Secret
+	TLS           *tls.Config // the user's certificates; if nil, they are generated from Secret
 
 	Network Network // nil means the operating system
 	Clock   *clock.Clock
@@ -54,12 +54,12 @@ type Config struct {
 type Port struct {
 	connLimit
 	config    Config
-	opened    time.Time // by the monotonic clock
-	epoch     time.Time // the wall clock at that time
+	opened    time.Time // when Open was called, on the monotonic clock
+	epoch     time.Time // when Open was called, on the wall clock
 	datagrams net.PacketConn
-	keys      []keys      // of Secret, and then of AcceptSecrets
-	seal      cipher.AEAD // for the datagrams of the local replica
-	own       *tls.Config // with the certificate under Secret
+	keys      []keys      // derived from Secret (first) and AcceptSecrets
+	seal      cipher.AEAD // encrypts outgoing datagrams
+	own       *tls.Config // holds the generated certificate; used if Config.TLS is nil
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -68,19 +68,19 @@ type Port struct {
 	reading sync.WaitGroup
 
 	mu      sync.Mutex
-	remotes map[uint64]*remote // by incarnation
+	remotes map[uint64]*remote // keyed by incarnation
 
 	dropped, rejected atomic.Int64
 }
 
-// remote is another replica with a proof of the secret.
+// remote is the state that a Port keeps for another replica of the cluster.
 type remote struct {
-	greeted time.Time // when the last hello came
+	greeted time.Time // when the last hello arrived
 	ahead   int64     // the clock of the replica minus the local clock, in ms; 0 before the first hello
 	tunnel  tunnel
 }
 
-// maxRemotes bounds the memory for replicas. Beyond maxRemotes a Port forgets all replicas, and
+// maxRemotes bounds the size of Port.remotes. Beyond maxRemotes a Port forgets all replicas, and
 // learns their clocks again from the next hellos.
 const maxRemotes = 4096
 
@@ -110,8 +110,9 @@ func Open(c Config) (*Port, error) {
 	return p, nil
 }
 
-// clockAt returns the clock of hellos and datagrams, in ms. It begins with the wall clock, but
-// ignores its steps: after a step, the members would drop all gossip until the next hello.
+// clockAt converts t to a timestamp for hellos and datagrams, in ms. Timestamps start from the wall
+// clock at Open, and ignore its later steps: after a step, the members would drop all gossip until
+// the next hello.
 func (p *Port) clockAt(t time.Time) int64 { return p.epoch.Add(t.Sub(p.opened)).UnixMilli() }
 
 func (p *Port) now() int64 { return p.clockAt(time.Now()) }
@@ -125,13 +126,13 @@ func (p *Port) Shutdown() error {
 	return nil
 }
 
-// Counts are numbers since Open.
+// Counts holds the totals of refused traffic since Open.
 type Counts struct {
 	Dropped  int64 // datagrams that were not from a replica of this cluster, replayed, or too old
 	Rejected int64 // connections without a valid certificate and hello
 }
 
-// Counts returns the present numbers.
+// Counts returns the current totals.
 func (p *Port) Counts() Counts { return Counts{p.dropped.Load(), p.rejected.Load()} }
 
 // remoteOf returns what the Port knows about another replica.
@@ -144,7 +145,8 @@ func (p *Port) remoteOf(incarnation uint64) remote {
 	return remote{}
 }
 
-// update changes what the Port knows about another replica.
+// updateRemote calls change on the state of another replica, with p.mu held. It creates the state
+// if necessary.
 func (p *Port) update(incarnation uint64, change func(*remote)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/errno"
 )
 
-// Probed is what a probe has found at the port of another replica.
+// ProbeResult is the outcome of probing another replica's port.
 type Probed uint8
 
 const (
@@ -61,12 +61,13 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	case err == nil:
 		return Answered
 	case time.Since(began) >= probeTimeout || ctx.Err() != nil:
-		return Accepted // also if this process was so slow that the other end has hung up
+		return Accepted // even if the other end hung up because this process was slow
 	}
 	return Closed
 }
 
-// dialWithin waits for the kernel at an address, which answers quickly however slow its process is.
+// dialWithin opens a TCP connection within timeout, which is extended while this process is
+// starved. The remote kernel accepts quickly, however slow the remote process is.
 func (p *Port) dialWithin(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := p.config.Lag.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -14,7 +14,8 @@ import (
 // signed can connect, as client and as server. The hello of the connection proves that the program
 // is a replica.
 
-// clientHello stands for the hello of a client where the local replica is the client.
+// clientHello returns a synthetic ClientHelloInfo, for calling the user's server callbacks when
+// there is no incoming handshake.
 func clientHello(c *tls.Config) *tls.ClientHelloInfo {
 	return &tls.ClientHelloInfo{ServerName: c.ServerName, SupportedVersions: []uint16{tls.VersionTLS13}}
 }
@@ -29,7 +30,7 @@ func currentTLS(c *tls.Config, hello *tls.ClientHelloInfo) (_ *tls.Config, err e
 	return cmp.Or(next, c), err
 }
 
-// strictTLS requires TLS 1.3 and a replica's certificate from both ends.
+// strictTLS returns a copy of c that requires TLS 1.3 and a replica's certificate from both ends.
 func strictTLS(c *tls.Config) *tls.Config {
 	s := c.Clone()
 	s.MinVersion = tls.VersionTLS13
@@ -45,7 +46,7 @@ func strictTLS(c *tls.Config) *tls.Config {
 		if len(state.PeerCertificates) == 0 {
 			return errCertificate
 		}
-		// crypto/tls has checked the name of a server, and not the name of a client.
+		// crypto/tls verifies only a server's name, so verify a client's name here.
 		if err := state.PeerCertificates[0].VerifyHostname(c.ServerName); err != nil {
 			return err
 		}
@@ -57,15 +58,15 @@ func strictTLS(c *tls.Config) *tls.Config {
 	return s
 }
 
-// recoverUser turns a panic of a user's function into an error, because the caller is a goroutine
-// of gRPC.
+// recoverCallback turns a panic in a Config.TLS callback into an error, because the caller is a
+// goroutine of gRPC.
 func recoverUser(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("cluster: Config.TLS: a callback panicked: %v", p)
 	}
 }
 
-// CheckTLS reports the errors of a user's configuration and of the present certificate.
+// CheckTLS reports the errors of a user's configuration and of its current certificate.
 func CheckTLS(c *tls.Config) []error {
 	c, err := currentTLS(c, clientHello(c))
 	if err != nil {
@@ -80,8 +81,8 @@ func CheckTLS(c *tls.Config) []error {
 	return nil
 }
 
-// Validity returns when the user's present certificate is valid. In a chain, the certificate with
-// the first end counts.
+// Validity returns the validity period of the user's current certificate. For a chain, it uses the
+// certificate that expires first.
 func Validity(c *tls.Config) (begin, end time.Time, err error) {
 	c, err = currentTLS(c, clientHello(c))
 	if err != nil {
