@@ -63,7 +63,7 @@ func describe(w io.Writer, rule *bucket.Rule) {
 }
 
 // keyOfClient returns the key under which the sidecar counts an address, a small IPv6 network or a
-// bearer token. Any other text stays the same.
+// bearer token. Any other text is returned unchanged.
 func keyOfClient(text string) string {
 	finder := clientaddr.Default()
 	_, bits := finder.Bits()

@@ -18,7 +18,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-	_ "time/tzdata" // for calendar limits in an image without time zones
+	_ "time/tzdata" // calendar limits need time zones, which the container image may lack
 
 	"github.com/shoal-dev/shoal/contrib/credential"
 )
@@ -37,7 +37,7 @@ Generate the token and the password with openssl rand -hex 32.
 Flags:
 `
 
-// errUsage is the error for a command line that has been explained already.
+// errUsage means that the command line is invalid, and that the usage was already printed.
 var errUsage = errors.New("invalid command line")
 
 func main() {
@@ -69,7 +69,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return serve(ctx, o, stderr)
 }
 
-// options are the settings of the sidecar, except for those of the cluster.
+// options holds the sidecar's own settings. The cluster's settings come from clusterConfig.
 type options struct {
 	rules                     string
 	listen, operations, envoy string
@@ -116,8 +116,8 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	return o, o.check()
 }
 
-// takeEnv reads and removes a variable, so that cluster.ConfigFromEnv doesn't warn that it is
-// unknown.
+// takeEnv reads and unsets an environment variable, so that cluster.ConfigFromEnv doesn't warn that
+// it is unknown.
 func takeEnv(name string) credential.Secret {
 	defer os.Unsetenv(name)
 	return credential.New(os.Getenv(name))

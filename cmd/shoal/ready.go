@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// A replica that isn't ready may lack its counts, and would admit keys that are used up. So
-// requests wait for it.
+// A replica that isn't ready may lack its counts, and would admit keys that are over their limit.
+// Requests therefore wait until it is ready.
 
 const (
 	// maxReadyWait is longer than a usual join, and shorter than the timeouts in docs/proxies.md.
@@ -23,7 +23,7 @@ const (
 	notReady     = "the sidecar is not in the cluster yet; see /readyz and its log"
 )
 
-// awaitReady reports whether the node is ready, now or in a moment.
+// awaitReady waits up to maxReadyWait for the node to become ready, and reports whether it did.
 func awaitReady(ctx context.Context, node *cluster.Node) bool {
 	if node.Ready() {
 		return true
@@ -33,7 +33,8 @@ func awaitReady(ctx context.Context, node *cluster.Node) bool {
 	return node.WaitReady(ctx) == nil
 }
 
-// whenReady answers 503 in place of the API until the node is ready.
+// whenReady wraps api so that each request first waits for the node to become ready. If the wait
+// times out, the response is 503.
 func whenReady(node *cluster.Node, api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if awaitReady(r.Context(), node) {
@@ -49,7 +50,8 @@ func whenReady(node *cluster.Node, api http.Handler) http.Handler {
 	})
 }
 
-// whenReadyForEnvoy is whenReady for Envoy's service. Health checks don't wait.
+// whenReadyForEnvoy makes ShouldRateLimit calls wait for the node to become ready, and fail with
+// Unavailable if the wait times out. Health checks don't wait.
 func whenReadyForEnvoy(node *cluster.Node) grpc.ServerOption {
 	return grpc.UnaryInterceptor(func(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		isDecision := info.FullMethod == rls.RateLimitService_ShouldRateLimit_FullMethodName

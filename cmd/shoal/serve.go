@@ -29,7 +29,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// drainTimeout is the time for the requests that are under way at the end.
+// drainTimeout is how long shutdown waits for requests in flight.
 const drainTimeout = 5 * time.Second
 
 // serve runs the sidecar until ctx ends or a server fails.
@@ -52,7 +52,7 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { // after the servers have stopped, so that the last charges are handed over, too
+	defer func() { // runs after the servers stop, so that the handoff includes the last charges
 		err = errors.Join(err, node.Close())
 	}()
 
@@ -101,8 +101,8 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	if err != nil {
 		return nil, err
 	}
-	// Together the servers take less than half of the files that the process may open. The rest is
-	// for the cluster.
+	// Together, the servers use less than half of the process's file descriptor limit. The rest is
+	// left for the cluster.
 	servers := []server{
 		httpServer("listen", o.listen, bounded.Connections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
 		httpServer("ops", o.operations, bounded.Connections(64, 16), bounded.HTTPServer(operations, log)),

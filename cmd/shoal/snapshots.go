@@ -22,12 +22,13 @@ const (
 	namespaceVariable = "SHOAL_SNAPSHOT_NAMESPACE"
 )
 
-// clusterConfig is cluster.ConfigFromEnv, except that SHOAL_SNAPSHOTS may be a PostgreSQL URL. Call
-// release after the node has closed.
+// clusterConfig reads the cluster's configuration from the environment. Unlike
+// cluster.ConfigFromEnv, it accepts a PostgreSQL URL in SHOAL_SNAPSHOTS. Call release after closing
+// the node.
 func clusterConfig(ctx context.Context) (config cluster.Config, release func(), err error) {
 	location := strings.TrimSpace(os.Getenv(snapshotsVariable))
 	namespace := strings.TrimSpace(os.Getenv(namespaceVariable))
-	os.Unsetenv(namespaceVariable) // ConfigFromEnv would warn of it
+	os.Unsetenv(namespaceVariable) // ConfigFromEnv would warn that the variable is unknown
 	if !looksLikeDatabase(location) {
 		if namespace != "" {
 			return config, nil, fmt.Errorf("%s has no effect unless %s is a PostgreSQL URL; remove it", namespaceVariable, snapshotsVariable)
@@ -43,8 +44,8 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 		return config, nil, err
 	}
 	db := stdlib.OpenDB(*database)
-	// The default isn't the cluster's name. A renamed cluster would find no snapshots, and silently
-	// reset all quotas.
+	// The namespace doesn't default to the cluster's name, because a renamed cluster would then
+	// find no snapshots, and silently reset all quotas.
 	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, cmp.Or(namespace, "default"))
 	if err != nil {
 		return config, nil, errors.Join(fmt.Errorf("%s: %w", snapshotsVariable, err), db.Close())
@@ -61,9 +62,9 @@ func parseDatabaseURL(location string) (*pgx.ConnConfig, error) {
 	u, err := url.Parse(location)
 	isPostgreSQL := err == nil && (u.Scheme == "postgres" || u.Scheme == "postgresql")
 	// After an unescaped #, / or ? in a password, url and pgx disagree about the parts of the URL,
-	// or take the rest of the password for another part.
+	// or mistake the rest of the password for another part.
 	isAmbiguous := regexp.MustCompile(`#|://.*[/?].*@`).MatchString(location)
-	if !isPostgreSQL || isAmbiguous { // the errors of url and pgx would show the password
+	if !isPostgreSQL || isAmbiguous { // don't wrap errors from url or pgx, which could show the password
 		return nil, fmt.Errorf("%s is not a valid PostgreSQL URL; use a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
 	}
 	if !u.Query().Has("sslmode") { // by default, pgx would fall back to plain text

@@ -16,49 +16,49 @@ import (
 	"github.com/shoal-dev/shoal/internal/spent"
 )
 
-// action checks a form, and returns what it would do.
+// An action validates a form and returns a proposal, without changing anything yet.
 type action func(ctx context.Context, form url.Values, operator string) (proposal, error)
 
-// proposal is a checked action.
+// A proposal is a validated action that is ready to run.
 type proposal struct {
-	Question string   // for a browser, before a change; or ""
-	Warning  string   // what the operator may not expect; or ""
-	Effects  []string // what would change
+	Question string   // confirmation prompt for browsers; "" if the action is read-only
+	Warning  string   // caveat to show with the prompt, or ""
+	Effects  []string // predicted changes, one sentence each
 	run      func() (result, error)
 	record   record
 }
 
-// record describes an action in the log. It has no key, which may be a credential.
+// auditRecord describes an action for the log. It omits the key, which may be a credential.
 type record struct {
 	rule, digest, change string
 	until                time.Time
 	about                string // the note of the override that the action ends
 }
 
-// result is the result of an action.
+// result is the response to an action.
 type result struct {
-	Done      string    `json:",omitempty"` // a sentence for the operator
-	Effects   []string  `json:",omitempty"` // what has changed
-	ID        string    `json:",omitempty"` // of the override that was made or ended
-	Replicas  int       `json:",omitempty"` // on which the change has taken effect
+	Done      string    `json:",omitempty"` // success message for the operator
+	Effects   []string  `json:",omitempty"` // actual changes, one sentence each
+	ID        string    `json:",omitempty"` // ID of the override that was created or ended
+	Replicas  int       `json:",omitempty"` // number of replicas that applied the change
 	Error     string    `json:",omitempty"`
 	Buckets   []finding `json:",omitempty"`
 	IsPartial bool      `json:"-"` // some replicas may lack the change, or it has no effect yet
 }
 
-// but adds the reason why a change has no effect yet.
+// withCaveat returns r marked as partial, with the reason why the change may have no effect yet.
 func (r result) but(reason string) result {
 	r.Done, r.IsPartial = r.Done+" But "+reason, true
 	return r
 }
 
-// notFound is an error with the status 404.
+// notFoundError is an error that results in HTTP status 404.
 type notFound string
 
 func (e notFound) Error() string { return string(e) }
 
-// statusOf returns the status for the error of an action: a mistake in the request, or an
-// unreachable owner.
+// statusOf maps an action's error to an HTTP status: 4xx for a bad request, and 502 if the cluster
+// could not perform the action.
 func statusOf(err error) int {
 	if err == nil {
 		return http.StatusOK
@@ -74,8 +74,8 @@ func statusOf(err error) int {
 	return http.StatusBadRequest
 }
 
-// do returns a handler that runs an action, logs it, and writes its result. A browser gets the
-// page, and must confirm a change.
+// actionHandler returns a handler that runs an action, logs it, and writes its result. A browser
+// gets the page, and must confirm a change.
 func (a *admin) do(act action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		name, operator := strings.TrimPrefix(r.URL.Path, "/"), cmp.Or(a.options.Operator(r), "an unknown operator")
@@ -111,9 +111,9 @@ func (a *admin) do(act action) http.HandlerFunc {
 	}
 }
 
-// confirmOnce refuses a confirmation that was sent before, by a double click or a reload. The two
-// may reach different replicas, so a limit counts them. As a ledger, the key stays out of the top
-// keys. The policy makes the kill switch spare the limit.
+// confirmOnce rejects a confirmation that was already submitted, as by a double click or a reload.
+// The duplicates may reach different replicas, so a cluster-wide limit counts them. spent.Key keeps
+// the ID out of the top keys, and "policy deny" exempts the limit from the kill switch.
 func (a *admin) confirmOnce(ctx context.Context, id string) error {
 	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed; policy deny"), spent.Key(id)
 	d, err := a.node.Adjust(ctx, rule, key, 1)
@@ -131,8 +131,7 @@ func prepare(act action, r *http.Request, operator string) (proposal, error) {
 	return act(r.Context(), r.PostForm, operator)
 }
 
-// attrs returns the attributes that have a value. An error isn't among them, because it may quote a
-// key.
+// attrs returns the non-empty log attributes. It omits the error, which may quote a key.
 func (r record) attrs(form url.Values, outcome result) (attrs []any) {
 	for _, attr := range [][2]string{
 		{"rule", cmp.Or(r.rule, form.Get("rule"))}, {"digest", r.digest}, {"change", r.change},
@@ -151,7 +150,8 @@ func (r record) attrs(form url.Values, outcome result) (attrs []any) {
 	return attrs
 }
 
-// done confirms a change that so many replicas have.
+// successResult returns the result for a change that the given number of replicas applied. The
+// result is marked as partial if any member is lost or didn't confirm.
 func (a *admin) done(text string, replicas int) result {
 	text += ". It took effect on " + count(replicas, "replica") + "."
 	s := a.node.Status()

@@ -14,7 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// This file has the actions that read or change the buckets of a key.
+// This file contains the actions that read or change the buckets of a key.
 
 func (a *admin) peek(ctx context.Context, form url.Values, _ string) (proposal, error) {
 	tokens, err := strconv.ParseInt(cmp.Or(form.Get("tokens"), "1"), 10, 64)
@@ -27,8 +27,8 @@ func (a *admin) peek(ctx context.Context, form url.Values, _ string) (proposal, 
 	}}, nil
 }
 
-// usedTarget returns the bucket that an action changes, with its usage. It fails if there is
-// nothing to change.
+// targetWithUsage returns the bucket that an action changes, and its usage. It fails if the key has
+// neither usage nor a block.
 func (a *admin) usedTarget(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
 	t, err := a.oneTarget(ctx, form)
 	if err != nil {
@@ -41,9 +41,10 @@ func (a *admin) usedTarget(ctx context.Context, form url.Values) (target, bucket
 	return t, usage, err
 }
 
-// usedPlan is usedTarget for a change of usage, which needs the limits of the customer's own plan.
+// planWithUsage checks that the form identifies a single plan, and then calls targetWithUsage.
+// Actions that change usage need the limits of the customer's own plan.
 func (a *admin) usedPlan(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
-	targets, _ := a.targets(ctx, form) // usedTarget reports the error
+	targets, _ := a.targets(ctx, form) // targetWithUsage reports the error
 	var plans []string
 	for _, t := range targets {
 		if t.Rule.Name() == form.Get("rule") {
@@ -96,7 +97,8 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 			if _, err := a.node.Adjust(ctx, t.Rule, t.Key, -tokens); err != nil {
 				return result{}, err
 			}
-			after, _ := a.node.Usage(ctx, t.Rule, t.Key) // an error here must not invite a second try
+			// Ignore the error: the refund succeeded, and the operator must not repeat it.
+			after, _ := a.node.Usage(ctx, t.Rule, t.Key)
 			var effects []string
 			for i, l := range after.Limits {
 				effects = append(effects, usageEffect(before.Limits[i], l.Used))
@@ -106,7 +108,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 	}, nil
 }
 
-// unblock ends all blocks of a key: those by overrides, and that by Node.Block.
+// unblock ends all blocks of a key, whether set by an override or by Node.Block.
 func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (proposal, error) {
 	t, _, err := a.usedTarget(ctx, form)
 	if unlessConcurrent(err) != nil {
@@ -133,8 +135,8 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 	return p, nil
 }
 
-// unlessConcurrent drops the error about a concurrency rule, under which only an override can block
-// a key.
+// ignoreNotRateLimit returns nil for ErrNotRateLimit, and err otherwise. Usage and Block fail with
+// that error under a concurrency rule, but an override can still block the key.
 func unlessConcurrent(err error) error {
 	if errors.Is(err, bucket.ErrNotRateLimit) {
 		return nil
@@ -151,7 +153,8 @@ func (a *admin) recordOf(t target, change string) record {
 	return record{rule: t.Rule.FullName(), digest: a.digest(t.Bucket), change: change}
 }
 
-// usageEffects says what each limit has used after it has got some tokens back.
+// usageEffects describes each limit's usage before and after a refund. returned computes the number
+// of tokens that a limit gets back.
 func usageEffects(limits []bucket.LimitUsage, returned func(bucket.LimitUsage) int64) (effects []string) {
 	for _, l := range limits {
 		effects = append(effects, usageEffect(l, l.Used-returned(l)))
@@ -163,7 +166,8 @@ func usageEffect(before bucket.LimitUsage, used int64) string {
 	return fmt.Sprintf("%s: from %s used to %s.", limitText(before.Limit), number(before.Used), number(used))
 }
 
-// doneByOwner confirms a change that the owner of a key has made for all who can ask it.
+// ownerSuccessResult returns the result for a change made on the key's owner, which takes effect
+// for all reachable members.
 func (a *admin) doneByOwner(text string, effects []string) result {
 	done := a.done(text, a.reachable())
 	done.Effects = effects
@@ -173,7 +177,7 @@ func (a *admin) doneByOwner(text string, effects []string) result {
 	return done
 }
 
-// reachable returns the number of members that answer, with this replica.
+// countReachable returns the number of reachable members, including this replica.
 func (a *admin) reachable() int {
 	return len(slices.DeleteFunc(a.node.Status().Members, func(m cluster.Member) bool { return !m.Reachable }))
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// This file has the actions that make and end overrides.
+// This file contains the actions that create and end overrides.
 
-// Names in forms, before the text of a limit.
+// Prefixes of form field names. Each is followed by the text of the limit to edit.
 const (
 	countPrefix = "count:"
 	burstPrefix = "burst:"
@@ -41,7 +41,7 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 	return a.propose(ctx, form, "Change the limits of "+s.text, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
-// setMode changes the mode of a rule or of one key, or of all rules if the form has the rule "".
+// setMode changes the mode of a rule or of one key, or of all rules if the form's rule field is "".
 func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (p proposal, err error) {
 	s := scope{rules: a.allRules()}
 	if isForAll := slices.Equal(form["rule"], []string{""}) && !namesKey(form); !isForAll {
@@ -76,7 +76,8 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 	return a.propose(ctx, form, "Block "+s.text, s, cluster.OverrideInfo{Block: true, By: operator})
 }
 
-// propose completes an override from a form. The question is a sentence without its end.
+// propose fills in o from the form and the scope, and returns a proposal to create that override.
+// question is the start of the confirmation prompt, to which propose appends " until <date>?".
 func (a *admin) propose(ctx context.Context, form url.Values, question string, s scope, o cluster.OverrideInfo) (p proposal, err error) {
 	o.Rule, o.Digest, o.Note = s.name, s.digest, noteOf(form)
 	if o.Until, err = parseUntil(form.Get("until"), time.Now()); err != nil {
@@ -155,7 +156,7 @@ func (a *admin) end(ctx context.Context, form url.Values, operator string) (prop
 	}, nil
 }
 
-// endedAmong returns those of the overrides that were in force, and no longer are.
+// endedAmong returns the overrides that were in force in the earlier list and have ended since.
 func (a *admin) endedAmong(earlier []cluster.OverrideInfo) []cluster.OverrideInfo {
 	wasInForce := map[string]bool{}
 	for _, o := range earlier {
@@ -164,8 +165,8 @@ func (a *admin) endedAmong(earlier []cluster.OverrideInfo) []cluster.OverrideInf
 	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.OverrideInfo) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
 }
 
-// limitsOf returns the new limits of a form: a text, or the numbers that were entered for the
-// limits on the page.
+// limitsOf parses the new limits in a form. They come from the limit field, or from the page's
+// count and burst fields.
 func limitsOf(form url.Values) (change bucket.Change, err error) {
 	if text := form.Get("limit"); text != "" {
 		if change, err = bucket.ParseChange(text); err != nil {
@@ -192,7 +193,8 @@ func limitsOf(form url.Values) (change bucket.Change, err error) {
 	return change, nil
 }
 
-// editedLimit returns the limit of a text with other numbers. A number that is "" stays.
+// editedLimit parses text as a single limit, and replaces its count and burst. An empty count or
+// burst keeps the original value.
 func editedLimit(text, count, burst string) (l bucket.Limit, err error) {
 	change, err := bucket.ParseChange(text)
 	if err != nil || len(change.Limits) != 1 {
@@ -207,13 +209,13 @@ func editedLimit(text, count, burst string) (l bucket.Limit, err error) {
 			return l, fmt.Errorf("%q is not a whole number of at least 0", value)
 		}
 	}
-	if l.Count == 0 { // denies every request, so there is no burst to keep
+	if l.Count == 0 { // a limit of 0 denies every request, so drop its burst
 		l.Burst = 0
 	}
 	return l, nil
 }
 
-// parseUntil reads the end of an override: its last day in UTC, a moment, or a duration.
+// parseUntil parses an override's end time: its last day in UTC, an RFC 3339 time, or a duration.
 func parseUntil(text string, now time.Time) (until time.Time, err error) {
 	if day, err := time.Parse(time.DateOnly, text); err == nil {
 		until = day.Add(bucket.Day - time.Second)

@@ -99,7 +99,7 @@ type Options struct {
 	Log *slog.Logger
 }
 
-// maxForm is the largest size of a request body in bytes.
+// maxFormSize is the maximum size of a request body in bytes.
 const maxForm = 64 << 10
 
 type admin struct {
@@ -169,7 +169,7 @@ func check(node *cluster.Node, o Options) error {
 	return errors.Join(errs...)
 }
 
-// authorize refuses requests of others than operators, and forbids caching and framing.
+// authorize rejects requests that don't come from an operator, and forbids caching and framing.
 func (a *admin) authorize(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -178,7 +178,7 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
 		if !a.options.Authorize(r) {
-			if r.Header.Get("Authorization") != "" { // a browser first asks without a password
+			if r.Header.Get("Authorization") != "" { // a browser's first request has no password
 				a.refusals.WarnContext(r.Context(), "the admin page rejected a password or token", "address", r.RemoteAddr)
 			}
 			h.Set("WWW-Authenticate", `Basic realm="Shoal", charset="UTF-8"`)
@@ -200,12 +200,12 @@ func (a *admin) status() status {
 	return status{a.node.Status(), a.node.Metrics()}
 }
 
-// show returns a handler that writes the result of f.
+// jsonHandler returns a handler that writes the result of f as JSON.
 func (a *admin) show(f func() any) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, f()) }
 }
 
-// operator returns the name of a request's sender, or "".
+// operatorName returns the Basic auth user name, the client certificate's common name, or "".
 func operator(r *http.Request) string {
 	name, _, _ := r.BasicAuth()
 	if name == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {

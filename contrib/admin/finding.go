@@ -12,23 +12,23 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// finding is the state of a bucket, in responses.
+// A finding is the state of one bucket, as reported by a lookup.
 type finding struct {
 	Rule, Text, Key string
-	Verdict         string        // a sentence for the operator
+	Verdict         string        // tells the operator whether the key is allowed, and why
 	ForEverybody    bool          `json:",omitempty"`
 	Exists          bool          // the key has used tokens, or is blocked
 	Decision        *decision     `json:",omitempty"`
 	Usage           *bucket.Usage `json:",omitempty"`
-	Overrides       []override    `json:",omitempty"` // in force for the key, the weakest first
-	Exceptions      []string      `json:",omitempty"` // of the rules file, the weakest first
-	IsPlan          bool          `json:",omitempty"` // the customer may have another plan
+	Overrides       []override    `json:",omitempty"` // overrides in force for the key, weakest first
+	Exceptions      []string      `json:",omitempty"` // matching exceptions in the rules file, weakest first
+	IsPlan          bool          `json:",omitempty"` // the rule is one of several plans that the customer may have
 	Standing        standing      `json:"-"`
 
-	name string // of the rule, without the plan
+	name string // rule name without the plan
 }
 
-// standing orders the findings: what explains a denial comes first.
+// findingStatus classifies a finding. Findings are sorted by it, so that denials come first.
 type standing int
 
 const (
@@ -38,14 +38,13 @@ const (
 	unused
 )
 
-// Tone returns the class of a verdict on the page. An unused key isn't green, because it may be
-// mistyped.
+// Tone returns the CSS class for a verdict. An unused key isn't green, because it may be mistyped.
 func (s standing) Tone() string { return [...]string{"bad", "warn", "good", "plain"}[s] }
 
-// IsTrouble reports whether a finding may explain a denial.
+// mayExplainDenial reports whether a finding may explain a denial.
 func (s standing) IsTrouble() bool { return s < allowed }
 
-// decision is a bucket.Decision in responses.
+// decision is the JSON form of a bucket.Decision.
 type decision struct {
 	Allowed, Degraded, WouldDeny bool
 	Reason                       bucket.Reason
@@ -54,8 +53,8 @@ type decision struct {
 	RetryAfter, ResetAfter       string
 }
 
-// lookUp returns the state of all buckets of a customer, the denials first. Among several buckets,
-// one error hides no other.
+// lookUp returns the state of all of a customer's buckets, denials first. If there are several
+// buckets, an error for one goes into its finding instead of failing the whole lookup.
 func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (found []finding, err error) {
 	targets, err := a.someTargets(ctx, form)
 	if err != nil {
@@ -81,8 +80,8 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 	return found, nil
 }
 
-// lookUpAgain shows the effect of an action on the customer that the page had looked up. An error
-// would hide the result of the action, so there is none.
+// lookUpAgain repeats the page's last lookup, to show the effect of an action. It ignores errors,
+// which would hide the action's result.
 func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []finding) {
 	if customer := customerOf(form); len(customer) > 0 {
 		form = customer
@@ -93,8 +92,8 @@ func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []findi
 	return found
 }
 
-// markPlans marks the findings for one key under several plans. The page doesn't know which of them
-// the customer has, so a denial is certain only if all of them deny.
+// markPlans sets IsPlan on findings whose key also appears under another plan. The page doesn't
+// know the customer's plan, so a denial is downgraded to unclear if another plan allows the key.
 func markPlans(found []finding) {
 	for i := range found {
 		f := &found[i]
@@ -107,7 +106,8 @@ func markPlans(found []finding) {
 	}
 }
 
-// inspect returns the state of a bucket, and the decision about a request for so many tokens.
+// inspect returns the state of a bucket, and the decision that a request for the given number of
+// tokens would get.
 func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, error) {
 	f := finding{Rule: t.Rule.FullName(), Text: t.Rule.Text(), Key: t.Key, ForEverybody: t.forEverybody, name: t.Rule.Name()}
 	for _, o := range a.overridesOf(t.Rule, a.digest(t.Bucket)) {

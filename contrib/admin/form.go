@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// maxNote is the largest size of a note in bytes, as in a cluster.Override.
+// maxNoteSize is the maximum size of a note in bytes, as in cluster.Override.
 const maxNote = 200
 
-// parseForm fills r.PostForm. It refuses what an action would overlook: without its key, a change
-// is for all keys.
+// parseForm fills r.PostForm. It rejects input that an action would silently ignore, such as
+// unknown fields: if the key field were misspelled, the change would apply to all keys.
 func parseForm(r *http.Request) error {
 	if err := r.ParseForm(); err != nil {
 		return fmt.Errorf("invalid form: %w", err)
@@ -36,8 +36,8 @@ func parseForm(r *http.Request) error {
 	return nil
 }
 
-// noteOf returns the note for an override. An override has only the digest of its key, so the note
-// begins with the customer's name, if the form has one.
+// noteOf returns the note for an override. An override stores only the digest of its key, so the
+// note begins with the customer's name, if the form has one.
 func noteOf(form url.Values) string {
 	note, customer := form.Get("note"), strings.TrimSpace(form.Get(fieldPrefix+customerField))
 	if isNamed := strings.HasPrefix(strings.ToLower(note), strings.ToLower(customer)); isNamed {
@@ -47,7 +47,7 @@ func noteOf(form url.Values) string {
 	return strings.ToValidUTF8(note[:min(len(note), maxNote)], "")
 }
 
-// isFormField reports whether some action reads a field.
+// isFormField reports whether any action accepts a field with this name.
 func isFormField(name string) bool {
 	switch name {
 	case "rule", "text", "key", exactField, "tokens", "limit", "mode", "until", "id", "note", "confirmed":

@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// The thresholds of contrib/prom/alerts.yaml.
+// These thresholds match contrib/prom/alerts.yaml.
 const (
 	maxDegradedShare         = 0.01
 	degradedAlertDelay       = 6 * time.Minute
@@ -20,19 +20,21 @@ const (
 	certificateWarningPeriod = 7 * 24 * time.Hour
 )
 
-// recentPeriod is how long a decision counts as the present.
+// recentPeriod is how long after its last decision an episode is still considered ongoing.
 const recentPeriod = 10 * time.Second
 
-// maxSchedulingDelay is more than the usual pause under a CPU limit, which is up to 100 ms.
+// maxSchedulingDelay is the delay above which the page reports overload. It exceeds the usual
+// throttling pause under a CPU limit, which is up to 100 ms.
 const maxSchedulingDelay = 200 * time.Millisecond
 
-// health says what happens to decisions now. It isn't healthy while this replica sees the condition
-// of an alert that pages. docs/troubleshooting.md explains the texts.
+// health is the page's summary of the cluster's current state. The title is never "Healthy" while
+// this replica sees a condition that triggers a paging alert. docs/troubleshooting.md explains the
+// messages.
 type health struct {
 	Title, Tone string
-	Size        string   // of the cluster
+	Size        string   // cluster size, such as "3 members in 2 zones"
 	Problems    []string // the reasons for the title
-	Notices     []string // can wait for working hours
+	Notices     []string // issues that aren't urgent
 	Past        string
 }
 
@@ -51,8 +53,8 @@ func healthOf(s *status, hasKillSwitch bool) health {
 	case len(h.Problems) > 0:
 		h.Title, h.Tone = "Degraded", "warn"
 	case len(s.UnreplacedMembers) > 0:
-		// Their ports are closed, or memberProblems would name them. That is how a killed process
-		// looks, but also a running one behind a firewall that rejects connections.
+		// The lost members' ports are closed, or memberProblems would have listed them. They were
+		// probably killed, but may still be running behind a firewall that rejects connections.
 		h.Title, h.Tone = "Healthy, if the lost members have stopped", "plain"
 		h.Problems = []string{"Connections to " + someOf(s.UnreplacedMembers) + " are refused. A replica that still runs there, behind a firewall, counts separately."}
 	case len(s.Members) == 1:
@@ -88,7 +90,8 @@ func failures(s *status) (problems []string) {
 	return problems
 }
 
-// isPresent reports whether an episode goes on, or has been so long that its alert may still fire.
+// isOngoing reports whether an episode is still in progress, or lasted so long that its alert may
+// still be firing.
 func isPresent(e cluster.Episode, alertDelay time.Duration) bool {
 	const alertRange = 5 * time.Minute
 	mayAlert := e.SinceFirst >= alertDelay && e.SinceLast <= alertRange
@@ -118,7 +121,7 @@ func decisionProblems(s *status) (problems []string) {
 	return problems
 }
 
-// memberProblems returns what keeps the replicas from asking each other.
+// memberProblems returns the connectivity problems between replicas.
 func memberProblems(s *status) (problems []string) {
 	if n := s.Metrics.Unreachable; n > 0 {
 		problems = append(problems, "No answer from "+count(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
@@ -132,7 +135,7 @@ func memberProblems(s *status) (problems []string) {
 	return problems
 }
 
-// dataProblems returns what is wrong with the counts and the rules by which this replica decides.
+// dataProblems returns the problems with this replica's counts, rules and snapshots.
 func dataProblems(s *status) (problems []string) {
 	if s.Recent.Losses > 0 {
 		problems = append(problems, "Counts may have been lost in the last 10 minutes, so some keys may have started with full buckets. The log says why.")
@@ -146,7 +149,7 @@ func dataProblems(s *status) (problems []string) {
 	return problems
 }
 
-// notices returns what needs attention, but changes no decision now.
+// notices returns the issues that need attention but don't currently affect decisions.
 func notices(s *status) (texts []string) {
 	m := &s.Metrics
 	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
@@ -175,7 +178,8 @@ func notices(s *status) (texts []string) {
 	return texts
 }
 
-// pastText says what has happened since the start, or is "".
+// incidentSummary summarizes the incidents since this replica started, or returns "" if there were
+// none.
 func pastText(s *status) string {
 	var degraded int64
 	for _, d := range s.Metrics.Decisions {

@@ -12,14 +12,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/killswitch"
 )
 
-// override is a cluster.OverrideInfo in responses.
+// override is a cluster.OverrideInfo as shown on the page and in JSON.
 type override struct {
 	cluster.OverrideInfo
 	// Warning says where and why an override in force has no effect at this replica.
 	Warning string `json:",omitempty"`
 }
 
-// overrides returns the overrides in force and those of the last week, the latest first.
+// overrides returns the overrides that are in force or ended in the last week, newest first.
 func (a *admin) overrides() []override {
 	all, known := []override{}, a.allRules()
 	for _, o := range slices.Backward(a.node.Overrides()) {
@@ -32,7 +32,8 @@ func (a *admin) overrides() []override {
 	return all
 }
 
-// overrideWarning says which of its rules an override in force doesn't fit, or is "".
+// overrideWarning explains why an active override has no effect on some or all of the given rules.
+// It returns "" if there is nothing to warn about.
 func overrideWarning(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	if !o.Ended.IsZero() || o.Rule == "" {
 		return ""
@@ -61,7 +62,7 @@ func incompatibleRules(rules []*bucket.Rule, change bucket.Change) (names []stri
 	return names, reasons
 }
 
-// digest returns what stands for a key in overrides and in the log.
+// digest returns the hash that identifies b's key in overrides and in the log.
 func (a *admin) digest(b Bucket) string { return a.node.Locate(b.Rule, b.Key).Digest }
 
 // overridesOf returns the overrides in force for a key under a rule, the weakest first.
@@ -80,7 +81,8 @@ func applying(all []cluster.OverrideInfo, rule *bucket.Rule, digest string) (fou
 	return found
 }
 
-// reaches reports whether an override for a name applies to a rule. "" is the kill switch.
+// appliesTo reports whether an override for the given name applies to rule. The empty name is the
+// kill switch.
 func reaches(name string, rule *bucket.Rule) bool {
 	if name == "" {
 		return !killswitch.Spares(rule)
@@ -88,7 +90,7 @@ func reaches(name string, rule *bucket.Rule) bool {
 	return isUnder(rule, name)
 }
 
-// sparedText says what the kill switch leaves alone.
+// killSwitchCaveat tells the operator which rules the kill switch doesn't affect.
 const sparedText = "It doesn't affect outgoing calls, concurrency limits or rules with policy deny. Switch those rules individually."
 
 // killSwitch returns the kill switch that is in force, or nil.
@@ -101,8 +103,8 @@ func (a *admin) killSwitch() *cluster.OverrideInfo {
 	return nil
 }
 
-// strength orders overrides as cluster.Override describes: name, plan, key, key under its plan, all
-// rules.
+// precedence ranks an override as cluster.Override describes. From weakest to strongest, an
+// override is for a rule name, a plan, a key, a key under its plan, or all rules.
 func strength(o cluster.OverrideInfo) (rank int) {
 	if o.Rule == "" {
 		return 4
@@ -116,16 +118,16 @@ func strength(o cluster.OverrideInfo) (rank int) {
 	return rank
 }
 
-// replaces reports whether Node.Override would end an earlier override. o sets only limits, a mode,
-// or a block.
+// replaces reports whether creating o would end the earlier override. o must set only one of
+// limits, mode and block.
 func replaces(o, earlier cluster.OverrideInfo) bool {
 	hasSameScope := o.Rule == earlier.Rule && o.Digest == earlier.Digest
 	setsTheSame := o.Block == earlier.Block && slices.Equal(subjectsOf(changeOf(o)), subjectsOf(changeOf(earlier)))
 	return earlier.Ended.IsZero() && hasSameScope && setsTheSame
 }
 
-// hides reports whether o sets a part of what an earlier override for the same key sets, and ends
-// before it.
+// masks reports whether o temporarily hides an earlier override: both change the same setting for
+// the same key, and o ends first.
 func hides(o, earlier cluster.OverrideInfo) bool {
 	isSetByEarlier := func(subject string) bool { return slices.Contains(subjectsOf(changeOf(earlier)), subject) }
 	hasSameScope := isPartOf(o.Rule, earlier.Rule) && o.Digest == earlier.Digest
@@ -133,12 +135,12 @@ func hides(o, earlier cluster.OverrideInfo) bool {
 	return hasSameScope && outlasts && slices.ContainsFunc(subjectsOf(changeOf(o)), isSetByEarlier)
 }
 
-// isPartOf reports whether a rule or plan is the other, or a plan of it.
+// isSameOrPlanOf reports whether rule equals other, or is one of other's plans.
 func isPartOf(rule, other string) bool {
 	return rule == other || strings.HasPrefix(rule, other+"@")
 }
 
-// subjectsOf names what a change sets, without the values, sorted.
+// settingsOf returns sorted identifiers for the settings that c changes, ignoring the new values.
 func subjectsOf(c bucket.Change) (subjects []string) {
 	for _, l := range c.Limits {
 		l.Count, l.Burst = 1, 0
@@ -151,13 +153,13 @@ func subjectsOf(c bucket.Change) (subjects []string) {
 	return subjects
 }
 
-// changeOf returns the change of an override. That of a block is empty.
+// changeOf parses an override's change. The result is empty for an override that only blocks.
 func changeOf(o cluster.OverrideInfo) bucket.Change {
 	change, _ := bucket.ParseChange(o.Change)
 	return change
 }
 
-// whatText says what an override sets, such as "one key has 20 per minute".
+// formatOverride describes what an override sets, such as "one key has 20 per minute".
 func whatText(o cluster.OverrideInfo) string {
 	change := cmp.Or(changeText(changeOf(o)), o.Change)
 	switch {
@@ -171,7 +173,7 @@ func whatText(o cluster.OverrideInfo) string {
 	return "all keys have " + change
 }
 
-// summary describes an override in a sentence without its end.
+// overrideSummary describes an override with its end time, author and note, without a final period.
 func summary(o cluster.OverrideInfo) string {
 	text := fmt.Sprintf("%s until %s, by %s", whatText(o), dateText(o.Until), o.By)
 	if o.Note != "" {

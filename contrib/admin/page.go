@@ -41,16 +41,16 @@ func parsePage() (*template.Template, error) {
 	}).Parse(pageText)
 }
 
-// view is what a request adds to the page.
+// actionView holds the page data that comes from the submitted action, if any.
 type view struct {
 	result
-	Proposal     proposal // asks to confirm Form, if it has a Question
-	Confirmation string   // a random id for the answer to the Proposal
-	Action       string   // the path for the confirmed Form
+	Proposal     proposal // shown for confirmation if its Question is set
+	Confirmation string   // random ID that detects a confirmation submitted twice
+	Action       string   // path to which the confirmed Form is posted
 	Form         url.Values
 }
 
-// pageData has the data for the template.
+// pageData is the input of the page template.
 type pageData struct {
 	view
 	Name           string
@@ -60,15 +60,16 @@ type pageData struct {
 	CutOff         []string
 	Fields         []field
 	HasFind        bool
-	Customer       url.Values // the fields of the last look-up
-	NeedsHook      bool       // a function chooses rules that the page doesn't know
+	Customer       url.Values // form fields of the last lookup
+	NeedsHook      bool       // RuleBy is in use, but Options supplies neither rules nor Find
 	Rules          []rule
 	Top            []topKeys
 	InForce, Ended []override
-	KillSwitch     *cluster.OverrideInfo // the one that counts, or nil
+	KillSwitch     *cluster.OverrideInfo // the kill switch in force, or nil
 }
 
-// IsUnknown reports whether a look-up has found nothing that is the customer's own.
+// IsUnknown reports whether a lookup found no trace of the customer: no denial, and no usage,
+// override or exception of their own.
 func (v view) IsUnknown() bool {
 	isOwn := func(f finding) bool {
 		hasOverride := slices.ContainsFunc(f.Overrides, func(o override) bool { return o.Digest != "" })
@@ -78,8 +79,8 @@ func (v view) IsUnknown() bool {
 	return isLookUp && !slices.ContainsFunc(v.Buckets, isOwn)
 }
 
-// IsOpen reports whether the page unfolds a finding: a denial, the first one with usage, or that of
-// the last action.
+// IsOpen reports whether the page expands finding i. It expands possible denials, the first finding
+// if it has usage, and the findings for the last action's rule.
 func (v view) IsOpen(i int) bool {
 	f := v.Buckets[i]
 	return f.Standing.IsTrouble() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")
@@ -96,7 +97,8 @@ func customerOf(form url.Values) url.Values {
 	return customer
 }
 
-// addLists adds all that the page shows unless it asks a question.
+// addLists adds the lookup fields, rules, top keys and overrides to data. A confirmation page
+// doesn't need them.
 func (a *admin) addLists(ctx context.Context, data *pageData) {
 	data.Fields, data.HasFind, data.Customer = a.fields(), a.options.Find != nil, customerOf(data.Form)
 	hasRuleBy := slices.ContainsFunc(a.routes(), func(e route) bool { return e.Rule == nil })
@@ -111,7 +113,6 @@ func (a *admin) addLists(ctx context.Context, data *pageData) {
 	}
 }
 
-// page writes the page.
 func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view) {
 	s := a.status()
 	data := pageData{view: v, Name: s.Name, Cluster: s.Cluster, Members: s.Members, CutOff: s.MaybeCutOff, KillSwitch: a.killSwitch()}

@@ -9,20 +9,20 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// rule is a rule in responses.
+// rule describes a rule on the page and in JSON.
 type rule struct {
-	Name   string // with the plan
+	Name   string // full name, including the plan
 	Limits []bucket.Limit
 	Slack  int64 `json:",omitempty"`
 	Mode   bucket.Mode
 	Policy bucket.FailurePolicy
-	// Text is the text in force, and Program the text without overrides.
+	// Text is the rule's definition with overrides applied, and Program the definition without.
 	Text, Program string
-	// Exceptions is the number of its exceptions in a rules file.
+	// Exceptions is the number of the rule's exceptions in the rules file.
 	Exceptions int `json:",omitempty"`
 	// Allowed and Denied count the decisions at this replica.
 	Allowed, Denied int64
-	// Overridden says what overrides have changed.
+	// Overridden describes how overrides changed the rule.
 	Overridden string `json:",omitempty"`
 }
 
@@ -50,7 +50,7 @@ func (a *admin) rules() []rule {
 	return all
 }
 
-// allRules returns the known rules, each once.
+// allRules returns the known rules, without duplicates.
 func (a *admin) allRules() (rules []*bucket.Rule) {
 	seen := map[string]bool{}
 	for _, e := range a.entries() {
@@ -74,14 +74,14 @@ func under(rules []*bucket.Rule, name string) (found []*bucket.Rule) {
 	return found
 }
 
-// isUnder reports whether a name includes a rule. The name of a rule includes its plans, and ""
-// includes all rules.
+// matchesName reports whether name selects rule. A rule's name also selects its plans, and ""
+// selects all rules.
 func isUnder(rule *bucket.Rule, name string) bool {
 	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, name)
 }
 
-// withoutPriority returns the rule for requests of every priority, which is the one that an
-// operator changes.
+// withoutPriority returns the normal-priority version of rule, which is the version that operators
+// see and change.
 func withoutPriority(rule *bucket.Rule) *bucket.Rule {
 	if rule.IsLowPriority() {
 		return rule.LowPriority(0)

@@ -13,16 +13,16 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// scope is what an override is for. A confirmation compares its rules before and after the
-// override.
+// A scope is the set of rules and keys to which an override applies. The page compares these rules
+// before and after the override to describe its effects.
 type scope struct {
-	name        string         // of a rule or a plan; "" for all rules
+	name        string         // rule or plan name; "" for all rules
 	key, digest string         // "" for all keys
-	text        string         // for a question
-	rules       []*bucket.Rule // the known rules under the name, without overrides
+	text        string         // description for the confirmation prompt
+	rules       []*bucket.Rule // known rules that match name, without overrides applied
 }
 
-// scopeOf returns the rule that a form names, and the key if it names one.
+// scopeOf returns the scope that a form selects: a rule, and optionally a key.
 func (a *admin) scopeOf(ctx context.Context, form url.Values) (scope, error) {
 	name := form.Get("rule")
 	if namesKey(form) {
@@ -47,7 +47,8 @@ func (a *admin) scopeOfKey(t target, name string) (scope, error) {
 	return scope{name, t.Key, a.digest(t.Bucket), t.under(name), append([]*bucket.Rule{t.Rule}, others...)}, nil
 }
 
-// doubtAboutKey says why the key of a scope may be nobody's, or is "".
+// unusedKeyWarning returns a warning if the scope's key has no usage and so may be wrong. Otherwise
+// it returns "".
 func (a *admin) doubtAboutKey(ctx context.Context, s scope) string {
 	if s.key == "" {
 		return ""
@@ -63,7 +64,7 @@ func (a *admin) doubtAboutKey(ctx context.Context, s scope) string {
 	return "this key has no usage, so check it for a typo."
 }
 
-// inForce returns the rules of a scope as they decide now.
+// inForce returns the scope's rules with the current overrides and exceptions applied.
 func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
 	for _, rule := range s.rules {
 		rules = append(rules, a.node.InForce(rule, s.key))
@@ -71,7 +72,7 @@ func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
 	return rules
 }
 
-// predict returns the rules of a scope as they would decide with a new override.
+// predict returns the scope's rules as they would be after adding override o.
 func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
 	rules, all := a.inForce(s), a.node.Overrides()
 	for i, rule := range rules {
@@ -88,7 +89,7 @@ func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
 	return rules
 }
 
-// effects says for each rule of a scope what differs after a change.
+// effects describes how each of the scope's rules differs after a change, or why it doesn't.
 func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effects []string) {
 	for i, rule := range s.rules {
 		text := differences(before[i], after[i])
@@ -111,8 +112,8 @@ func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effe
 	return effects
 }
 
-// differences says what a change has made of a rule, and which limits stay. It is "" if nothing
-// differs.
+// describeDiff describes how a rule's limits and mode changed, and which limits stayed the same. It
+// returns "" if nothing changed.
 func differences(before, after *bucket.Rule) string {
 	var changed, kept []string
 	for i, l := range before.Limits() {
@@ -135,8 +136,8 @@ func differences(before, after *bucket.Rule) string {
 	return strings.Join(changed, "; ")
 }
 
-// hindrance says why an override doesn't do yet what the operator expects, or is "". rules are in
-// force with it.
+// whyIneffective explains why o doesn't yet have its intended effect, or returns "". rules are the
+// rules in force after o was created.
 func hindrance(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	for _, rule := range rules {
 		if !reaches(o.Rule, rule) {

@@ -21,14 +21,14 @@ type Bucket struct {
 	Key  string
 }
 
-// Names in forms.
+// Form field names.
 const (
-	fieldPrefix   = "field:"   // before the name of a field that a key function reads
+	fieldPrefix   = "field:"   // prefix for the inputs of key functions
 	customerField = "customer" // the field for Options.Find
-	exactField    = "exact"    // a key as the limiter has it
+	exactField    = "exact"    // the final key, which bypasses the key functions
 )
 
-// plainKey is the source of the keys that a service gives to the node itself.
+// plainKeySource returns the source for keys that a service passes directly to the node.
 func plainKey() catalog.Source {
 	return catalog.Source{Text: "key", Fields: []string{"key"}, Key: func(v catalog.Values) (string, error) {
 		if v["key"] == "" {
@@ -38,9 +38,9 @@ func plainKey() catalog.Source {
 	}}
 }
 
-// entries returns each known rule with each source of its keys.
+// ruleSources returns every pair of a known rule and one of its key sources.
 func (a *admin) entries() (all []route) {
-	chosen := []catalog.Source{plainKey()} // the sources for rules that no route names
+	chosen := []catalog.Source{plainKey()} // key sources for rules that no route names
 	for _, e := range a.routes() {
 		if e.Rule == nil {
 			chosen = append(chosen, e.Source)
@@ -53,7 +53,7 @@ func (a *admin) entries() (all []route) {
 		if slices.ContainsFunc(routes, func(e route) bool { return e.Rule.FullName() == rule.FullName() }) {
 			continue
 		}
-		var sources []catalog.Source // of the other plans
+		var sources []catalog.Source // key sources of the rule's other plans
 		for _, e := range routes {
 			if e.Rule.Name() == rule.Name() {
 				sources = append(sources, e.Source)
@@ -72,18 +72,18 @@ func (a *admin) entries() (all []route) {
 	return all
 }
 
-// route is a limit of a middleware.
+// A route is a rule and its key source, as registered by a middleware.
 type route = catalog.Entry[*bucket.Rule]
 
 func (a *admin) routes() []route { return catalog.List(a.node) }
 
-// field is something that an operator can enter about a customer.
+// A field is an input of the customer lookup form.
 type field struct {
 	Name  string
-	Rules []string // the names of the rules whose keys need it
+	Rules []string // names of the rules whose keys depend on this field
 }
 
-// Hint says what the field is good for.
+// Hint returns a label that lists the rules that use the field.
 func (f field) Hint() string { return "for " + someOf(f.Rules) }
 
 // fields returns the fields that the key functions read, sorted by name.
@@ -101,8 +101,8 @@ func (a *admin) fields() (all []field) {
 	return all
 }
 
-// formFields returns the names that the fields of a source have in forms. The name of a Go function
-// means little to an operator, so its field is called "key", unless the source has several.
+// formFields returns the form names of a source's fields. The name of a Go function means little to
+// an operator, so if the source has exactly one such function, its field is called "key".
 func formFields(source catalog.Source) []string {
 	names := slices.Clone(source.Fields)
 	isFunc := func(name string) bool { return strings.HasPrefix(name, catalog.FuncPrefix) }
@@ -113,14 +113,14 @@ func formFields(source catalog.Source) []string {
 	return names
 }
 
-// target is a bucket that a form names.
+// A target is a bucket that a form selects.
 type target struct {
 	Bucket
 	forEverybody bool // the key doesn't depend on the customer
 }
 
-// matches reports whether a form allows the rule. The text tells apart rules with one name, such as
-// those of tenants.
+// formSelects reports whether rule matches the form's rule and text fields. The text distinguishes
+// rules with the same name, such as per-tenant rules.
 func matches(form url.Values, rule *bucket.Rule) bool {
 	return isUnder(rule, form.Get("rule")) && cmp.Or(form.Get("text"), rule.Text()) == rule.Text()
 }
@@ -159,8 +159,9 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 	return found, nil
 }
 
-// derive makes the keys for the customer in a form, as the routes do. A key is "" if the form lacks
-// its fields. The error is that of a source which the form doesn't fit.
+// deriveTargets computes the customer's keys from a form, using the routes' key functions. A key is
+// "" if the form lacks its fields. deriveErr is the first error from a key function that rejected
+// the input.
 func (a *admin) derive(ctx context.Context, form url.Values) (found []target, deriveErr error) {
 	for _, e := range a.entries() {
 		if !matches(form, e.Rule) {
@@ -176,8 +177,8 @@ func (a *admin) derive(ctx context.Context, form url.Values) (found []target, de
 	return found, deriveErr
 }
 
-// find returns the buckets that Options.Find has for the customer in a form, and that the form
-// allows.
+// findTargets calls Options.Find for the form's customer, and returns the buckets whose rules the
+// form selects.
 func (a *admin) find(ctx context.Context, form url.Values) (found []target, err error) {
 	customer := strings.TrimSpace(form.Get(fieldPrefix + customerField))
 	if customer == "" || a.options.Find == nil {
@@ -195,8 +196,8 @@ func (a *admin) find(ctx context.Context, form url.Values) (found []target, err 
 	return found, nil
 }
 
-// amongTopKeys returns the exact key of a form under the rules of its last requests, which the page
-// may not know otherwise.
+// topKeyTargets searches the top keys for the form's exact key. This finds the rules of the key's
+// recent requests, which the page may not otherwise know.
 func (a *admin) amongTopKeys(form url.Values) (found []target) {
 	if !hasExactKey(form) {
 		return nil
@@ -211,8 +212,8 @@ func (a *admin) amongTopKeys(form url.Values) (found []target) {
 	return found
 }
 
-// namesKey reports whether a form is about one key. An empty field counts, so that a script with an
-// unset variable doesn't change a rule for all keys.
+// hasKeyField reports whether a form selects a single key. Even an empty field does, so that a
+// script with an unset variable doesn't change a rule for all keys.
 func namesKey(form url.Values) bool {
 	for name := range form {
 		if name == "key" || name == exactField || strings.HasPrefix(name, fieldPrefix) {
@@ -222,9 +223,9 @@ func namesKey(form url.Values) bool {
 	return false
 }
 
-// hasExactKey reports whether a form gives the key as the limiter has it. That key may be empty, as
-// under a rule of envoyrls without a free value. But beside a customer, an empty field is only an
-// unused one.
+// hasExactKey reports whether a form supplies the final key in its exact field. That key may be
+// empty, as for an envoyrls rule that fixes all values. If the form also identifies a customer,
+// however, an empty field is treated as unset.
 func hasExactKey(form url.Values) bool {
 	if form.Get(exactField) != "" {
 		return true
@@ -232,8 +233,8 @@ func hasExactKey(form url.Values) bool {
 	return form.Has(exactField) && form.Get("key") == "" && len(customerOf(form)) == 0
 }
 
-// keyFor makes the key of a form under a rule. Spaces around a value usually come from copying it,
-// so they count only if the key with them has a bucket.
+// keyFor derives the key for route e from a form. Spaces around a value usually come from copy and
+// paste, so they are trimmed unless the untrimmed key has a bucket of its own.
 func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, error) {
 	values := valuesFor(e.Source, form)
 	asTyped, _ := e.Source.Key(values)
@@ -250,8 +251,8 @@ func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, e
 	return key, err
 }
 
-// valuesFor returns the values of a form for a source. "key" is short for the only field of a
-// source.
+// valuesFor extracts a source's input values from a form. If the source has only one field, the
+// form may call it "key".
 func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 	values := catalog.Values{}
 	for i, name := range formFields(source) {
@@ -264,7 +265,8 @@ func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 	return values
 }
 
-// someTargets is targets, with an error that says what to enter if there are none.
+// requireTargets returns the buckets of the form's customer. If there are none, it returns an error
+// that tells the operator what to enter.
 func (a *admin) someTargets(ctx context.Context, form url.Values) ([]target, error) {
 	targets, err := a.targets(ctx, form)
 	if err != nil || len(targets) > 0 {
@@ -301,10 +303,10 @@ func (a *admin) oneTarget(ctx context.Context, form url.Values) (target, error) 
 	return t, nil
 }
 
-// String names the bucket in a question.
+// String describes the bucket for a confirmation prompt.
 func (t target) String() string { return t.under(t.Rule.Name()) }
 
-// under names the bucket under the name of its rule or plan.
+// describe describes the bucket, using the given rule or plan name.
 func (t target) under(name string) string {
 	if t.forEverybody {
 		return "the bucket that ALL clients share under " + name

@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// This file writes numbers, times and limits for people.
+// This file formats numbers, times and limits for display.
 
-// number writes a number that isn't negative with separators, such as "69,894".
+// formatNumber formats a non-negative number with thousands separators, such as "69,894".
 func number(n int64) string {
 	if n < 1000 {
 		return strconv.FormatInt(n, 10)
@@ -19,7 +19,7 @@ func number(n int64) string {
 	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
 }
 
-// count writes a number with its noun.
+// pluralize formats a number with its noun, such as "1 member" or "3 members".
 func count[N int | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -27,7 +27,7 @@ func count[N int | int64](n N, noun string) string {
 	return number(int64(n)) + " " + noun + "s"
 }
 
-// someOf writes the beginning of a list, such as "a, b, c and 2 more".
+// abbreviateList formats the beginning of a list, such as "a, b, c and 2 more".
 func someOf(names []string) string {
 	const most = 3
 	if len(names) > most {
@@ -36,12 +36,13 @@ func someOf(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// limitText writes a limit such as "1,000 per calendar month (quota)" or "5 per 10 seconds".
+// formatLimit formats a limit, such as "1,000 per calendar month (quota)" or "5 per 10 seconds".
 func limitText(l bucket.Limit) string {
 	name := l.Name
 	l.Name = ""
 	_, text, _ := strings.Cut(l.String(), " ")
-	if w := strings.Fields(text); len(w) >= 3 && strings.Trim(w[1], "0123456789") == "" { // per, a number, a unit
+	// Rewrite a period of the form "per <number> <unit>".
+	if w := strings.Fields(text); len(w) >= 3 && strings.Trim(w[1], "0123456789") == "" {
 		period, rest := w[1]+" "+w[2]+"s", w[3:]
 		switch {
 		case l.Calendar:
@@ -60,7 +61,7 @@ func limitText(l bucket.Limit) string {
 	return number(l.Count) + " " + text
 }
 
-// changeText writes a change, such as "20 per minute, mode shadow".
+// formatChange formats a change, such as "20 per minute, mode shadow".
 func changeText(c bucket.Change) string {
 	var parts []string
 	for _, l := range c.Limits {
@@ -72,11 +73,11 @@ func changeText(c bucket.Change) string {
 	return strings.Join(parts, ", ")
 }
 
-// dateText writes a moment in UTC, because a page without scripts doesn't know the operator's time
+// formatDate formats t in UTC, because a page without scripts doesn't know the operator's time
 // zone.
 func dateText(t time.Time) string { return t.UTC().Format("Mon 2 Jan 2006, 15:04 UTC") }
 
-// timeText writes a duration for people, in its two largest units, such as "3 h 20 min".
+// formatDuration formats d in its two largest units, such as "3 h 20 min".
 func timeText(d time.Duration) string {
 	if d == bucket.Never {
 		return "never"

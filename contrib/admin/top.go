@@ -14,29 +14,29 @@ import (
 )
 
 const (
-	topKeysOnPage  = 10          // in each list
-	topKeysTimeout = time.Second // for reading the usage of all keys
-	topKeysAtOnce  = 16          // whose usage is being read
-	nearPercent    = 80          // of a limit, from which a key is near it
+	topKeysOnPage  = 10          // keys shown in each list
+	topKeysTimeout = time.Second // total time for reading the usage of all keys
+	topKeysAtOnce  = 16          // maximum number of concurrent usage reads
+	nearPercent    = 80          // usage at which a key is highlighted as near its limit
 )
 
-// topKeys is a cluster.TopKeys in responses.
+// topKeys is a cluster.TopKeys as shown on the page and in JSON.
 type topKeys struct {
 	Rule         string
 	Used, Denied []*topKey
 }
 
-// topKey is a cluster.TopKey in responses, with its usage on all replicas.
+// topKey is a cluster.TopKey as shown on the page and in JSON, with the key's cluster-wide usage.
 type topKey struct {
 	Rule, Text, Key     string
 	Truncated           bool `json:",omitempty"`
 	Count, MaxOvercount int64
-	// Usage is that of the limit with the longest period. It is missing if it could not be read in
-	// time.
+	// Usage is the key's usage under the limit with the longest period, or nil if it could not be
+	// read in time.
 	Usage *bucket.LimitUsage `json:",omitempty"`
 }
 
-// top returns up to n keys in each list.
+// top returns each rule's most used and most denied keys, up to n per list.
 func (a *admin) top(ctx context.Context, n int) []topKeys {
 	ctx, cancel := context.WithTimeout(ctx, topKeysTimeout)
 	defer cancel()
@@ -64,8 +64,8 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 	return all
 }
 
-// longestUsage returns the usage of a key under the limit with the longest period, which is its
-// quota; or nil.
+// quotaUsage returns a key's usage under its quota, the limit with the longest period. It returns
+// nil if the usage can't be read.
 func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
 	if k.Truncated {
 		return nil
@@ -78,8 +78,8 @@ func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.Limi
 	return &longest
 }
 
-// FitsForm reports whether a form can name the key. A browser changes line breaks, NUL and bytes
-// that aren't UTF-8.
+// FitsForm reports whether the key can be submitted intact in an HTML form. Browsers alter line
+// breaks, NUL and invalid UTF-8.
 func (k topKey) FitsForm() bool {
 	return !k.Truncated && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
 }
@@ -92,7 +92,7 @@ func percent(u bucket.LimitUsage) int64 {
 	return int64(100 * float64(u.Used) / float64(u.Limit.Capacity()))
 }
 
-// tone returns the class of a usage on the page.
+// usageClass returns the CSS class that highlights a limit that is used up, or nearly so.
 func tone(u bucket.LimitUsage) string {
 	switch {
 	case u.Remaining == 0:

@@ -23,7 +23,7 @@ import (
 // Secret is a string that fmt, log/slog and encoding/json can't print, even in an unexported field.
 // The zero value holds no secret. A Secret is safe for concurrent use.
 type Secret struct {
-	text *string // package fmt prints only the address
+	text *string // a pointer, so that package fmt prints only an address
 }
 
 // New returns a Secret, or the zero value if text is empty. It ignores white space around the text,
@@ -56,14 +56,15 @@ func (s Secret) Matches(given string) bool {
 
 const (
 	minLength = 32 // 128 bits in hexadecimal digits
-	// minSteps is the least number of different steps from a character to the next. A text such as
-	// abcdabcd or 0123456789 has few, and random characters have many, even if they are digits.
+	// minDistinctDeltas is the minimum number of distinct differences between adjacent characters.
+	// Patterns such as abcdabcd or 0123456789 have few; random strings have many, even if they are
+	// all digits.
 	minSteps = 8
 )
 
-// placeholder matches the words of templates, and what should have been replaced by its content: a
-// command, a variable or a file. The words are so long that about one in a million random secrets
-// has one.
+// placeholder matches words typical of configuration templates, and unexpanded commands, variables
+// and file paths. The words are long enough that only about one in a million random secrets
+// contains one.
 var placeholder = regexp.MustCompile(`(?i)change.?me|replace|insert|example|placeholder|secret|password|token|openssl|random|` +
 	`^\$[{(]?\w+[})]?$|^<[\w-]+>$|^/(run|etc|var|mnt)/`)
 

@@ -10,22 +10,21 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// errSkipped is the error of a part that has no decision, because another one has denied the
-// request.
+// errSkipped marks a part that was not decided, because another part denied the request.
 var errSkipped = errors.New("skipped")
 
-// admission is the result of the middleware for a request.
+// admission is the middleware's result for a request.
 type admission struct {
 	parts []part
-	undo  func() // gives the charges back; nil unless the request is admitted
+	undo  func() // refunds the charges; nil unless the request was admitted
 }
 
-// admit decides the parts as the middleware does, all or nothing. finish is called when all work
-// has ended.
+// admit decides the parts as the middleware does: it charges all of them or none. finish is called
+// when that work ends, which may be after admit returns.
 //
-// A silent owner of one key can hold that decision up beyond Envoy's deadline, and Envoy would then
-// let pass a client that is over another limit. So after half of the time, admit also looks at each
-// key alone.
+// If one key's owner is silent, the decision can miss Envoy's deadline, and Envoy would then admit
+// a client that is over another limit. So halfway to the deadline, admit also peeks at each key
+// separately.
 func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 	admitted, isOverruled := make(chan []part, 1), make(chan bool, 1)
 	defer close(isOverruled)
@@ -50,15 +49,15 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 			copy(parts, result)
 			isOverruled <- true
 			return
-		case <-ctx.Done(): // Envoy may let the request pass, so its charges stay
+		case <-ctx.Done(): // Envoy may let the request pass, so don't refund the charges
 			fail(parts, ctx.Err())
 			return
 		}
 	}
 }
 
-// halfTimeOf returns a channel for the middle of the time until the deadline, or nil if one part
-// can't delay another.
+// halfwayTimer returns a channel that fires halfway to ctx's deadline. It returns nil if there is
+// no deadline, or if there is only one part.
 func halfTimeOf(ctx context.Context, parts []part) <-chan time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok || len(parts) < 2 {
@@ -67,7 +66,7 @@ func halfTimeOf(ctx context.Context, parts []part) <-chan time.Time {
 	return time.After(time.Until(deadline) / 2)
 }
 
-// charge has the middleware decide the parts.
+// charge passes the rate-limited parts to the middleware, and stores the decisions in parts.
 func (s *Service) charge(ctx context.Context, parts []part) admission {
 	var limited []*part
 	var charges []middleware.RemoteCharge
@@ -103,8 +102,8 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 	return admission{parts, req.Cancel}
 }
 
-// peekForDenial looks at each key. At the first denial it sends the parts, with only that one
-// decided.
+// peekForDenial peeks at all keys in parallel. On the first denial, it sends a copy of parts to
+// denied, with all other parts marked as skipped.
 func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<- []part) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -123,19 +122,20 @@ func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<-
 		result[i] = p
 		select {
 		case denied <- result:
-		default: // another denial was first
+		default: // another denial was already sent
 		}
 	})
 }
 
-// fail leaves the parts without decisions.
+// failAll sets err on every part, which marks it as undecided.
 func fail(parts []part, err error) {
 	for i := range parts {
 		parts[i].err = err
 	}
 }
 
-// keepToken corrects a decision about one token that was not charged.
+// restorePeekedToken corrects d.Remaining after a peek for one token, which the decision subtracts
+// although it was never charged.
 func keepToken(d *bucket.Decision) {
 	if d.Allowed && !d.WouldDeny {
 		d.Remaining = min(d.Remaining+1, d.Limit.Capacity())

@@ -12,20 +12,20 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// After a refusal Envoy lets the request pass, by default. So the bounds of one request are above
-// what a client of Envoy can cause: the configuration decides the number of descriptors, and
-// headers have 60 KiB, which fit eight times.
+// By default, Envoy lets a request pass if this service returns an error. The per-request bounds
+// therefore exceed what Envoy's clients can cause: Envoy's configuration determines the number of
+// descriptors, and maxRequestSize is over eight times Envoy's 60 KiB limit on headers.
 const (
 	maxDescriptors = 1024
-	maxEntries     = 4096 // in all descriptors of a request
+	maxEntries     = 4096 // total across all descriptors of a request
 	maxRequestSize = 512 << 10
 	maxHeaderSize  = 16 << 10
 
-	maxCalls   = 1024     // of a server; as many as an Envoy sends to a cluster at once, by default
-	maxPending = 16 << 10 // descriptors that a Service works on
+	maxCalls   = 1024     // concurrent calls per server; matches Envoy's default per cluster
+	maxPending = 16 << 10 // descriptors in progress per Service
 
 	handshakeTimeout = 10 * time.Second
-	callTimeout      = 15 * time.Second // above the largest RequestTimeout of a node
+	callTimeout      = 15 * time.Second // longer than a node's maximum RequestTimeout
 	idleTimeout      = 5 * time.Minute
 )
 
@@ -41,7 +41,7 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.MaxHeaderListSize(maxHeaderSize),
 		grpc.MaxRecvMsgSize(maxRequestSize),
 		grpc.MaxConcurrentStreams(maxCalls),
-		// An interceptor would run only when the whole request has arrived.
+		// Use a tap handle, because an interceptor runs only after the whole request has arrived.
 		grpc.InTapHandle(func(ctx context.Context, _ *tap.Info) (context.Context, error) {
 			if !calls.take(1) {
 				return ctx, status.Errorf(codes.ResourceExhausted, "envoyrls: %d calls are running; add replicas", maxCalls)
@@ -56,13 +56,13 @@ func ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// budget counts work that is under way.
+// A budget is a non-blocking semaphore that bounds the work in progress.
 type budget struct {
 	limit int64
 	used  atomic.Int64
 }
 
-// take counts n more, and reports whether they fit.
+// tryAcquire reserves n units if they fit within the limit, and reports whether it did.
 func (b *budget) take(n int) bool {
 	if b.used.Add(int64(n)) > b.limit {
 		b.giveBack(n)

@@ -11,9 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// canonical returns one spelling for all values of an entry that mean the same. Envoy copies them
-// from a client's request, and the operator names the keys freely, so the value itself must often
-// show what it is.
+// canonical normalizes an entry's value, so that equivalent values in clients' requests share a
+// bucket. Operators name the keys freely, so the kind of value (address, path, credential) must
+// often be inferred from the value itself.
 func canonical(key, value string) string {
 	if address, ok := clientaddr.Parse(value); ok {
 		return clientaddr.Embedded(address).String()
@@ -24,16 +24,17 @@ func canonical(key, value string) string {
 	case hasWord(key, "host", "authority", "domain"):
 		return middleware.HeaderKey("Host", value)
 	case hasScheme(value):
-		// The protocol has no answer for a bad request, so all invalid credentials share a bucket.
+		// The protocol can't reject a request as malformed, so all invalid credentials share a
+		// bucket.
 		return cmp.Or(middleware.HeaderKey("Authorization", value), "Basic")
 	}
 	return middleware.HeaderKey(key, value)
 }
 
-// keyOfValue returns the key for a canonical value: that of httpmw.ClientIP for an address, or else
-// the value.
+// keyOfValue returns the limiter key for a canonical value. An address gets the same key as from
+// httpmw.ClientIP; any other value is its own key.
 func keyOfValue(value string) string {
-	if !strings.Contains(value, ":") { // only IPv6 addresses share a key
+	if !strings.Contains(value, ":") { // only IPv6 addresses differ from their keys
 		return value
 	}
 	if key, ok := clientaddr.Default().KeyOfText(value); ok {
@@ -42,8 +43,8 @@ func keyOfValue(value string) string {
 	return value
 }
 
-// isPath reports whether an entry has the target of a request. A slash alone doesn't show that,
-// because an API key in base64 may begin with one.
+// isPath reports whether an entry holds a request path. A leading slash is not enough, because a
+// base64 API key may begin with one.
 func isPath(key, value string) bool {
 	if !strings.HasPrefix(value, "/") {
 		return false
@@ -51,21 +52,21 @@ func isPath(key, value string) bool {
 	return strings.Contains(value, "?") || hasWord(key, "path", "uri", "url")
 }
 
-// hasWord reports whether a key contains one of the words, in any case.
+// hasWord reports whether a key contains one of the words, ignoring case.
 func hasWord(key string, words ...string) bool {
 	key = strings.ToLower(key)
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(key, word) })
 }
 
-// cleanPath removes the query, escapes, dot segments, and repeated and final slashes. It also
-// removes case, which Express and ASP.NET ignore, and parameters such as ";v=1", which servlet
-// containers ignore.
+// cleanPath decodes escapes, and removes the query, dot segments, and repeated and trailing
+// slashes. It also lowercases the path, because Express and ASP.NET ignore case, and removes
+// parameters such as ";v=1", which servlet containers ignore.
 func cleanPath(target string) string {
 	if end := strings.IndexAny(target, "?#"); end >= 0 {
 		target = target[:end]
 	}
-	// A parameter can hide an escaped slash or an invalid escape, and an escape can hide a
-	// parameter.
+	// Strip parameters both before and after unescaping: a parameter can hide an escaped slash or
+	// an invalid escape, and an escape can hide a parameter.
 	target = withoutParameters(unescape(withoutParameters(target)))
 	return strings.ToLower(path.Clean(target))
 }
@@ -78,13 +79,13 @@ func withoutParameters(target string) string {
 	return strings.Join(segments, "/")
 }
 
-// hasScheme reports whether a value begins like that of the header Authorization.
+// hasAuthScheme reports whether value begins with an Authorization scheme, such as "Bearer".
 func hasScheme(value string) bool {
 	scheme, rest := middleware.CutScheme(value)
 	return rest != "" && slices.Contains([]string{"basic", "bearer", "token"}, strings.ToLower(scheme))
 }
 
-// unescape replaces escapes such as %2F. A text with an invalid escape stays.
+// unescape decodes escapes such as %2F. If any escape is invalid, it returns s unchanged.
 func unescape(s string) string {
 	if u, err := url.PathUnescape(s); err == nil {
 		return u

@@ -74,7 +74,7 @@ func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("envoyrls: %q: %w", pattern, err)
 	}
-	paths = slices.DeleteFunc(paths, isDir) // such as ..data in a volume of Kubernetes
+	paths = slices.DeleteFunc(paths, isDir) // a Kubernetes volume contains the directory ..data
 	if len(paths) == 0 {
 		return nil, fmt.Errorf("envoyrls: no file matches %q", pattern)
 	}
@@ -101,7 +101,7 @@ func readFile(path string) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("envoyrls: %w", err)
-	case !info.Mode().IsRegular(): // the read of a pipe could block
+	case !info.Mode().IsRegular(): // reading a pipe could block
 		return nil, fmt.Errorf("envoyrls: %s is not a regular file", path)
 	case info.Size() > maxFileSize:
 		return nil, fmt.Errorf("envoyrls: %s is over %d MiB; split it", path, maxFileSize>>20)

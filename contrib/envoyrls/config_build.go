@@ -12,10 +12,10 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// maxDepth is the largest number of levels of descriptors.
+// maxDepth is the maximum nesting depth of descriptors.
 const maxDepth = 100
 
-// builder makes a Config from one or more files.
+// builder builds a Config from one or more files.
 type builder struct {
 	report
 	options   []bucket.RuleOption
@@ -23,7 +23,7 @@ type builder struct {
 	definedAt map[childKey]string // the file and line of each child
 }
 
-// childKey is the position of a child in a tree.
+// childKey identifies a tree node by its parent, key and value.
 type childKey struct {
 	parent *tree
 	pair
@@ -33,7 +33,7 @@ func newBuilder(options []bucket.RuleOption) *builder {
 	return &builder{options: options, result: Config{domains: map[string]*tree{}}, definedAt: map[childKey]string{}}
 }
 
-// config returns the result, or all faults.
+// config returns the finished Config, or the collected errors.
 func (b *builder) config() (*Config, error) {
 	if err := b.err(); err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (b *builder) config() (*Config, error) {
 	return &b.result, nil
 }
 
-// read adds the content of a file.
+// addFile parses a file and adds its descriptors to the Config.
 func (b *builder) read(name string, data []byte) {
 	b.file = name
 	f, ok := b.decode(data)
@@ -62,8 +62,8 @@ func (b *builder) read(name string, data []byte) {
 	b.descriptors(f.Descriptors, f.At, t, escape(f.Domain), maxDepth)
 }
 
-// descriptors adds a list of descriptors below t. at is the position of t, and path the name for
-// its rule.
+// addDescriptors recursively adds the descriptors in list below t. at is t's position in the file,
+// path is t's rule name, and depth is the number of levels still allowed.
 func (b *builder) descriptors(list []*descriptor, at position, t *tree, path string, depth int) {
 	for _, d := range list {
 		if d == nil {
@@ -87,7 +87,8 @@ func (b *builder) descriptors(list []*descriptor, at position, t *tree, path str
 	}
 }
 
-// child adds a child to t. After a fault the result is nil.
+// addChild adds a child for d to t and returns it. If d is invalid, it records an error and returns
+// nil.
 func (b *builder) child(t *tree, d *descriptor) *tree {
 	if d.Key == "" {
 		b.fault(d.At, "missing key; every descriptor needs a key")
@@ -129,7 +130,8 @@ func (b *builder) leaf(d *descriptor, path string) Match {
 	return m
 }
 
-// rule adds the rule of a descriptor that has a limit. After a fault the result is nil.
+// addRule creates the rule for d's limit and adds it to the Config. If it can't, it records an
+// error and returns nil.
 func (b *builder) rule(d *descriptor, path string) *bucket.Rule {
 	limit, count := d.RateLimit, b.count(d.RateLimit)
 	u, known := unitOf(limit.Unit)
@@ -150,8 +152,8 @@ func (b *builder) rule(d *descriptor, path string) *bucket.Rule {
 	return rule
 }
 
-// count reads a number of requests in any syntax of YAML 1.1, such as 1_000 or 0x10, with or
-// without quotes.
+// parseCount parses requests_per_unit in any YAML 1.1 integer syntax, such as 1_000 or 0x10, with
+// or without quotes.
 func (b *builder) count(limit *rateLimit) int64 {
 	if limit.Requests.ShortTag() == "!!null" {
 		b.warn(limit.At, "no requests_per_unit, so the limit is 0 and denies every request")

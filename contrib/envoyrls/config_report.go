@@ -12,15 +12,15 @@ import (
 	"github.com/shoal-dev/shoal/contrib/rules"
 )
 
-// maxFaults is the largest number of faults in one error, and of warnings.
+// maxDiagnostics is the maximum number of errors that are kept, and likewise of warnings.
 const maxFaults = 100
 
-// report collects the faults and warnings of some files.
+// diagnostics collects the errors and warnings found in configuration files.
 type report struct {
-	file     string // the one that is being read
+	file     string // name of the file being read
 	faults   []error
 	warnings []error
-	more     int // the number of faults after the first maxFaults
+	more     int // number of errors beyond maxDiagnostics
 }
 
 func (r *report) fault(at position, format string, args ...any) {
@@ -41,7 +41,7 @@ func (r *report) describe(at position, format string, args ...any) *rules.Error 
 	return &rules.Error{File: r.file, Line: at.line, Column: at.column, Problem: fmt.Sprintf(format, args...)}
 }
 
-// yamlError adds the errors of the YAML library.
+// addYAMLError records each problem in an error from the YAML library.
 func (r *report) yamlError(kind string, err error) {
 	causes := []*yaml.LoadError{{Message: err.Error()}}
 	if several, ok := errors.AsType[*yaml.LoadErrors](err); ok {
@@ -54,7 +54,8 @@ func (r *report) yamlError(kind string, err error) {
 	}
 }
 
-// otherFields reports the fields that a level doesn't know.
+// checkUnknownFields records a warning for each field that belongs at another level, and an error
+// for each field that is valid nowhere.
 func (r *report) otherFields(fields map[string]yaml.Node) {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		at := position{line: fields[name].Line}

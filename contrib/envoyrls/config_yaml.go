@@ -11,8 +11,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// file, descriptor, rateLimit and replaced are the levels of a file of envoyproxy/ratelimit. Other
-// has the fields that a level doesn't know.
+// These types mirror the nesting levels of an envoyproxy/ratelimit file. In each, Other collects
+// the unrecognized fields.
 type (
 	file struct {
 		At          position             `yaml:",inline"`
@@ -50,7 +50,8 @@ type (
 	}
 )
 
-// fieldNames are the fields of all levels. envoyproxy/ratelimit ignores them at the wrong level.
+// fieldNames lists the valid fields of all levels. envoyproxy/ratelimit ignores such a field if it
+// appears at the wrong level.
 var fieldNames = [...]string{
 	"domain", "descriptors", "key", "value", "rate_limit", "shadow_mode", "quota_mode", "detailed_metric", "value_to_metric",
 	"share_threshold", "metadata", "name", "replaces", "unit", "requests_per_unit", "unlimited",
@@ -66,7 +67,7 @@ func (p *position) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// flag is a boolean in the words of YAML 1.1, with or without quotes.
+// yamlBool is a YAML 1.1 boolean, such as true, yes or on, with or without quotes.
 type flag bool
 
 func (f *flag) UnmarshalText(text []byte) error {
@@ -81,8 +82,8 @@ func (f *flag) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// decode returns the first document of a file. ok is false if the file is no YAML or has a value of
-// the wrong type.
+// decode returns the first document of a file. ok is false if the file is not valid YAML or has a
+// value of the wrong type.
 func (r *report) decode(data []byte) (f file, ok bool) {
 	var first, second yaml.Node
 	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false))
@@ -112,9 +113,9 @@ func isBlankDocument(n *yaml.Node) bool {
 	return len(n.Content) == 1 && n.Content[0].ShortTag() == "!!null"
 }
 
-// normalize rewrites n, so that the YAML library reads it as the older one of envoyproxy/ratelimit
-// does. Of two fields with one name the later one counts, also if it comes from the merge key <<.
-// Names and dates are texts.
+// normalize rewrites n so that our YAML library decodes it like the older library in
+// envoyproxy/ratelimit. The last of several duplicate fields wins, even if it comes from the merge
+// key <<. Field names and dates are decoded as strings.
 func (r *report) normalize(n *yaml.Node) {
 	for _, child := range n.Content {
 		r.normalize(child)
@@ -127,13 +128,14 @@ func (r *report) normalize(n *yaml.Node) {
 	}
 }
 
-// laterFieldsWin takes and returns the keys and values of a mapping, in turn.
+// resolveDuplicates rewrites a mapping so that later fields override earlier ones. content and
+// result hold alternating keys and values.
 func (r *report) laterFieldsWin(content []*yaml.Node) (result []*yaml.Node) {
 	keys := map[string]*yaml.Node{}
 	for field := range slices.Chunk(content, 2) {
 		key, value := field[0], field[1]
 		if key.ShortTag() == "!!merge" {
-			// The first mapping of a merged list counts, so the fields up to here go to its end.
+			// In a merge list the first mapping wins, so append the fields seen so far to its end.
 			sources := append(mergedMappings(key, value), &yaml.Node{Kind: yaml.MappingNode, Content: result})
 			result = []*yaml.Node{key, {Kind: yaml.SequenceNode, Content: sources}}
 			continue
@@ -150,12 +152,14 @@ func (r *report) laterFieldsWin(content []*yaml.Node) (result []*yaml.Node) {
 	return result
 }
 
-// mergedMappings returns the mappings after a merge key.
+// mergedMappings returns the mappings to which a merge key (<<) refers.
 func mergedMappings(key, value *yaml.Node) []*yaml.Node {
 	switch value.Kind {
 	case yaml.SequenceNode:
 		return slices.Clone(value.Content)
-	case yaml.AliasNode: // perhaps of a list, which the library merges only if it follows the key directly
+	case yaml.AliasNode:
+		// An alias may refer to a list, which the library merges only if it directly follows the
+		// merge key. So wrap the target in a mapping with a merge key of its own.
 		value.Alias = &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{key, value.Alias}}
 	}
 	return []*yaml.Node{value}

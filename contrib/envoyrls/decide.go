@@ -12,12 +12,12 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// deadlineMargin is the part of Envoy's deadline that is reserved for the way back.
+// deadlineMargin is the part of Envoy's deadline that is reserved for delivering the response.
 const deadlineMargin = 2 * time.Millisecond
 
 // decideAll decides all parts, and reports whether the request is over the limit. An error in one
 // part never hides the denial of another, because Envoy lets a request pass after an error. The
-// error is a status.
+// error is a gRPC status.
 func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
 	if !s.pending.take(len(parts)) {
 		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)
@@ -80,7 +80,7 @@ func forEach(n int, f func(i int)) {
 	wg.Wait()
 }
 
-// statusOf returns the status for an error of the limiter.
+// statusOf converts a limiter error to a gRPC status error.
 func statusOf(err error) error {
 	code := codes.Internal
 	switch {

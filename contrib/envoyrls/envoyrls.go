@@ -133,11 +133,11 @@ type Service struct {
 	limiter bucket.Limiter
 	options Options
 	source  atomic.Pointer[Source]
-	pending budget // of descriptors
+	pending budget // bounds the descriptors in progress
 	shared  *middleware.Service
 
 	unknownDomain, unknownDescriptor atomic.Int64
-	reported                         atomic.Pointer[ruleIndex] // its problems are in the log
+	reported                         atomic.Pointer[ruleIndex] // the last index whose problems were logged
 }
 
 // New returns a Service. The error lists all missing or invalid arguments. Rules that Envoy can't

@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// health is gRPC's health service. It lacks Watch, because ServerOptions ends each stream after
-// callTimeout.
+// health implements gRPC's health service. It lacks Watch, because ServerOptions ends each stream
+// after callTimeout.
 type health struct {
 	healthpb.UnimplementedHealthServer
 	limiter bucket.Limiter
@@ -29,7 +29,8 @@ func registerHealth(server grpc.ServiceRegistrar, limiter bucket.Limiter) {
 	healthpb.RegisterHealthServer(server, &health{limiter: limiter})
 }
 
-// Check knows the whole server, the service, and the name that envoyproxy/ratelimit has for it.
+// Check reports whether the node is ready. It accepts the empty service name, the rate limit
+// service's full name, and "ratelimit", which envoyproxy/ratelimit uses.
 func (h *health) Check(_ context.Context, r *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	switch r.GetService() {
 	case "", "ratelimit", rls.RateLimitService_ServiceDesc.ServiceName:

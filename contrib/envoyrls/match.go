@@ -10,21 +10,23 @@ import (
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 )
 
-// tree has the rules of one domain. Each level of the tree is for one entry of a descriptor.
+// A tree holds the rules of one domain. Each level matches one entry of a descriptor.
 type tree struct {
-	exact  map[pair]*tree   // by key and value
-	wild   []wildcard       // in the order of the file
-	alone  map[string]*tree // by key, for any value
-	leaf   Match            // for descriptors that end at this level, without the Key
-	strict bool             // as in envoyproxy/ratelimit: values count as they are, and only the first matching child is searched
+	exact map[pair]*tree   // children that match a key and a value
+	wild  []wildcard       // children that match a pattern, in file order
+	alone map[string]*tree // children that match a key with any value
+	leaf  Match            // result for descriptors that end at this level; Key is unset
+	// strict selects envoyproxy/ratelimit's matching: values aren't normalized, and only the first
+	// matching child is searched.
+	strict bool
 }
 
 type pair struct{ key, value string }
 
 // wildcard matches entries by a pattern with asterisks.
 type wildcard struct {
-	key    string   // or "" if the key has an asterisk; then the pattern is for "key_value"
-	parts  []string // the texts between the asterisks
+	key    string   // entry key; "" if it has an asterisk, so that parts match "key_value"
+	parts  []string // the pattern, split at its asterisks
 	shared bool     // all values share a bucket
 	child  *tree
 }
@@ -40,7 +42,8 @@ func newWildcard(key, value string, shared bool) wildcard {
 	return wildcard{key, strings.Split(pattern, "*"), shared, &tree{strict: true}}
 }
 
-// match returns the text that tells the buckets of matching entries apart.
+// match reports whether e matches the pattern. free is the text that e adds to the limiter key, or
+// nil if all matching entries share a bucket.
 func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok bool) {
 	text := e.GetValue()
 	if w.key == "" {
@@ -57,8 +60,8 @@ func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok
 	return []string{text}, true
 }
 
-// children returns the children that match an entry, the most specific first, each with what the
-// entry adds to the key: nothing, or its value.
+// children yields the children that match e, most specific first. With each child it yields the
+// value, if any, that e adds to the limiter key.
 func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []string] {
 	return func(yield func(child *tree, free []string) bool) {
 		if child := t.exact[pair{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
@@ -81,7 +84,7 @@ func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []
 	}
 }
 
-// keyOf returns what a free value adds to the key.
+// keyOf returns the form that an entry's value takes in the limiter key.
 func (t *tree) keyOf(value string) string {
 	if t.strict {
 		return value
@@ -89,7 +92,8 @@ func (t *tree) keyOf(value string) string {
 	return keyOfValue(value)
 }
 
-// find returns the match for the entries. values has the free values of the levels above.
+// find returns the match for the entries. values holds the components of the limiter key that were
+// collected at higher levels.
 func (t *tree) find(entries []*common.RateLimitDescriptor_Entry, values []string) (m Match, ok bool) {
 	if len(entries) == 0 {
 		m = t.leaf
@@ -117,7 +121,7 @@ func search(domains map[string]*tree, domain string, entries []*common.RateLimit
 	return Match{}, true
 }
 
-// matches reports whether a value consists of the parts with any texts between them.
+// matchesPattern reports whether value consists of the parts, in order, with any text between them.
 func matches(parts []string, value string) bool {
 	first, last := parts[0], parts[len(parts)-1]
 	rest, ok := strings.CutPrefix(value, first)
@@ -135,8 +139,8 @@ func matches(parts []string, value string) bool {
 	return true
 }
 
-// joinKey returns the key for the free values. A single value is the key itself, so that a program
-// can use the same key in Node.Take.
+// joinKey builds the limiter key from the values that a rule leaves open. A single value is the key
+// itself, so that a program can use the same key in Node.Take.
 func joinKey(values []string) string {
 	switch len(values) {
 	case 0:
@@ -151,16 +155,16 @@ func joinKey(values []string) string {
 	return strings.Join(escaped, "/")
 }
 
-// escapes replaces the separators in the names of rules.
+// escaper percent-encodes the separators used in rule names.
 var escapes = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
 
 func escape(s string) string { return escapes.Replace(s) }
 
-// ruleName returns a name that package bucket accepts, and that has no plan. A digest replaces the
-// end of a long one.
+// ruleName converts name to a valid rule name without a plan. If the name is too long, its end is
+// replaced by a digest.
 func ruleName(name string) string {
 	const maxName = 256
-	name = strings.ReplaceAll(name, "@", "%40") // it would begin a plan
+	name = strings.ReplaceAll(name, "@", "%40") // "@" would introduce a plan
 	if len(name) <= maxName {
 		return name
 	}

@@ -7,13 +7,14 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// followsReference reports whether a request is decided as in envoyproxy/ratelimit.
+// followsReference reports whether a request is decided as in the reference implementation,
+// envoyproxy/ratelimit.
 func followsReference(parts []part) bool {
 	return slices.ContainsFunc(parts, func(p part) bool { return p.isOfConfig || p.Quota })
 }
 
-// decideAsReference decides and charges each part by itself, as envoyproxy/ratelimit does. finish
-// is called when all work has ended.
+// decideAsReference decides and charges each part independently, as envoyproxy/ratelimit does.
+// finish is called when all work has ended.
 func (s *Service) decideAsReference(ctx context.Context, parts []part, finish func()) {
 	forEach(len(parts), func(i int) {
 		p := &parts[i]
@@ -26,11 +27,11 @@ func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) 
 	switch {
 	case p.Rule == nil:
 		return bucket.Decision{}, nil
-	case p.tokens < 0: // never over the limit
+	case p.tokens < 0: // a refund is never over the limit
 		d, err := s.limiter.Peek(ctx, p.Rule, p.Key, 0)
 		d.Allowed, d.WouldDeny = true, false
 		return d, err
-	case p.tokens == 0: // decided as for one token, which stays in Remaining
+	case p.tokens == 0: // check that a token is left, without charging it
 		d, err := s.limiter.Peek(ctx, p.Rule, p.Key, 1)
 		keepToken(&d)
 		return d, err
@@ -38,9 +39,9 @@ func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) 
 	return s.limiter.Take(ctx, p.Rule, p.Key, p.tokens)
 }
 
-// correct makes the charges and refunds that depend on the decisions. The response doesn't depend
-// on their results, so it waits for them only until ctx ends. The Limiter bounds their time. finish
-// is called when they have ended.
+// applyCorrections performs the charges and refunds that depend on the decisions. The response
+// doesn't need their results, so if ctx ends first, they continue in the background, bounded by the
+// Limiter's timeouts. finish is called once they complete.
 func (s *Service) correct(ctx context.Context, parts []part, over bool, finish func()) {
 	var corrections []func(context.Context)
 	for i := range parts {
@@ -64,9 +65,9 @@ func (s *Service) correct(ctx context.Context, parts []part, over bool, finish f
 	}
 }
 
-// correction returns what is left to do for a part, or nil, and sets the part's remaining tokens to
-// what they will be afterwards. Nobody could act on the error of a correction; the node counts lost
-// refunds.
+// prepareCorrection returns the follow-up charge or refund for p, or nil, and sets p's Remaining to
+// the expected result. Corrections ignore their errors, which no caller could act on; the node
+// counts lost refunds.
 func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) {
 	if !p.isDecided() {
 		return nil
@@ -76,8 +77,9 @@ func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) 
 	undo := requestIsOver && s.options.RefundDenied
 	switch {
 	case exceeds && p.tokens > 0 && d.Remaining > 0:
-		// Envoy may be reporting the cost of a response that it has sent already. Without this
-		// charge, a client whose responses cost more than what is left would never be stopped.
+		// Use up the remaining tokens, because Envoy may be reporting the cost of a response that
+		// it has sent already. Without this charge, a client whose responses cost more than what is
+		// left would never be stopped.
 		p.decision.Remaining = 0
 		return func(ctx context.Context) { _, _ = s.limiter.TakeAtMost(ctx, p.Rule, p.Key, p.tokens) }
 	case !exceeds && p.tokens > 0 && undo:

@@ -31,7 +31,7 @@ func Register(server grpc.ServiceRegistrar, s *Service) {
 }
 
 func handle(service any, ctx context.Context, read func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-	var raw emptypb.Empty // keeps all fields as unknown ones, unchecked
+	var raw emptypb.Empty // keeps every field as an unknown field, without validation
 	if err := read(&raw); err != nil {
 		return nil, err
 	}
@@ -48,16 +48,17 @@ func handle(service any, ctx context.Context, read func(any) error, intercept gr
 	return intercept(ctx, request, &grpc.UnaryServerInfo{Server: service, FullMethod: rls.RateLimitService_ShouldRateLimit_FullMethodName}, decide)
 }
 
-// The numbers of the fields that lead to a client's bytes.
+// Protobuf field numbers on the path to the strings that a client controls.
 const (
-	fieldDescriptors protowire.Number = 2 // of RateLimitRequest
-	fieldEntries     protowire.Number = 1 // of RateLimitDescriptor
-	fieldKey         protowire.Number = 1 // of Entry
-	fieldValue       protowire.Number = 2 // of Entry
+	fieldDescriptors protowire.Number = 2 // RateLimitRequest.descriptors
+	fieldEntries     protowire.Number = 1 // RateLimitDescriptor.entries
+	fieldKey         protowire.Number = 1 // Entry.key
+	fieldValue       protowire.Number = 2 // Entry.value
 )
 
-// decodeRequest is proto.Unmarshal, but accepts any bytes in the entries. It checks the bounds as
-// it goes, because an element of 2 bytes takes a hundred times as much memory.
+// decodeRequest decodes a request. Unlike proto.Unmarshal, it accepts invalid UTF-8 in entries. It
+// checks the bounds while decoding, because a 2-byte element takes a hundred times as much memory
+// once decoded.
 func decodeRequest(b []byte) (*rls.RateLimitRequest, error) {
 	request, entries := &rls.RateLimitRequest{}, 0
 	rest, err := eachField(b, fieldDescriptors, func(content []byte) error {
@@ -77,7 +78,7 @@ func decodeRequest(b []byte) (*rls.RateLimitRequest, error) {
 	return request, decodeRest(rest, request)
 }
 
-// decodeDescriptor decodes a descriptor that may have so many entries.
+// decodeDescriptor decodes a descriptor, and fails if it has more than entriesLeft entries.
 func decodeDescriptor(b []byte, room int) (*common.RateLimitDescriptor, error) {
 	d := &common.RateLimitDescriptor{}
 	rest, err := eachField(b, fieldEntries, func(content []byte) error {
@@ -95,13 +96,13 @@ func decodeDescriptor(b []byte, room int) (*common.RateLimitDescriptor, error) {
 	return d, decodeRest(rest, d)
 }
 
-// decodeRest adds the fields that eachField has left to m.
+// decodeRest merges the remaining fields, as returned by eachField, into m.
 func decodeRest(rest []byte, m proto.Message) error {
 	return proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}.Unmarshal(rest, m)
 }
 
-// eachField calls f with each content of a length-delimited field of an encoded message, and
-// returns all other fields.
+// eachField calls f for each occurrence of a length-delimited field in the encoded message b. It
+// returns all other fields, still encoded.
 func eachField(b []byte, field protowire.Number, f func(content []byte) error) (rest []byte, err error) {
 	for len(b) > 0 {
 		number, kind, size := protowire.ConsumeField(b)
@@ -122,7 +123,7 @@ func eachField(b []byte, field protowire.Number, f func(content []byte) error) (
 	return rest, nil
 }
 
-// stringField returns the value of a string field: of several, the last one counts.
+// stringField returns the value of a string field. If the field is repeated, the last value wins.
 func stringField(b []byte, field protowire.Number) (string, error) {
 	var last []byte
 	_, err := eachField(b, field, func(content []byte) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// maxHits bounds the cost of a descriptor. No limit of envoyproxy/ratelimit is as large.
+// maxHits bounds the cost of a descriptor. It exceeds every limit that envoyproxy/ratelimit allows.
 const maxHits = 1 << 40
 
 // part is one descriptor of a request with its decision.
@@ -24,21 +24,21 @@ type part struct {
 	timing   middleware.Timing
 	decision bucket.Decision
 	isHidden bool  // the client learns nothing about the limit
-	err      error // instead of the decision
+	err      error // if non-nil, decision is invalid
 }
 
 func (p *part) isDecided() bool { return p.Rule != nil && p.err == nil }
 
-// isShown reports whether the response tells the client about the limit. After a decision by slack,
-// the tokens that are left are unknown. Envoy would show a missing number as 0, but it writes no
-// headers for a status without a limit.
+// isShown reports whether the response includes p's limit. After a decision by slack the remaining
+// tokens are unknown, and Envoy would show them as 0. The limit is then omitted, so that Envoy
+// writes no headers for it.
 func (p *part) isShown() bool { return p.isDecided() && !p.isHidden && !p.decision.BySlack }
 
 // over reports whether the descriptor is over its limit.
 func (p *part) over() bool { return p.isDecided() && !p.decision.Allowed }
 
-// parts returns the rule, the key and the cost for each descriptor of a request. Nothing in a
-// descriptor is an error, because Envoy may have taken it from a client's headers.
+// resolveParts returns the rule, key and cost for each descriptor of a request. A descriptor's
+// content never causes an error, because it may come from a client's headers.
 func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]part, error) {
 	if request.GetDomain() == "" {
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no domain; set the domain in the configuration of the filter")
@@ -69,9 +69,9 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor) int64 {
 	return tokens
 }
 
-// timing says when the cost of a descriptor arises. The protocol doesn't tell whether Envoy asks
-// before a request or reports after it. But only a descriptor's own hits_addend can be taken from
-// the response.
+// timing infers when a descriptor's cost is incurred. The protocol doesn't say whether Envoy is
+// asking before a request or reporting after it. Only a descriptor's own hits_addend can come from
+// the response, so a value above 1 there is treated as already incurred, unless marked otherwise.
 func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.Timing {
 	isReported := d.GetHitsAddend() != nil && !s.isKnownInAdvance(ctx, d)
 	switch {
@@ -97,7 +97,8 @@ func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescr
 	return false
 }
 
-// match returns the rule for a valid limit in the descriptor, or else the rule of the source.
+// match returns the rule and key for a descriptor. A valid limit in the descriptor itself takes
+// precedence over the source's rule.
 func (s *Service) match(ctx context.Context, source Source, domain string, d *common.RateLimitDescriptor) Match {
 	m, known := source.Find(domain, d.GetEntries())
 	if !known {
@@ -120,8 +121,8 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	return m
 }
 
-// ownRule returns the rule for the limit in a descriptor, or nil if there is no valid one. It takes
-// the place of m.
+// inlineRule builds a rule from the limit that a descriptor carries, to replace the match m. It
+// returns nil if that limit is missing or invalid.
 func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride, m Match) *bucket.Rule {
 	if own == nil {
 		return nil
@@ -132,12 +133,12 @@ func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_E
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
 	name := ruleName(nameOfKeys(domain, entries) + "#" + strings.ToLower(u.name))
-	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(own.RequestsPerUnit), u.per)}, s.optionsInPlaceOf(m)...) // New has checked the options
+	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(own.RequestsPerUnit), u.per)}, s.optionsInPlaceOf(m)...) // New validated the options
 	return rule
 }
 
-// optionsInPlaceOf returns the options for a limit that replaces a match. Under a rules file, the
-// limit keeps the mode shadow or off of the matching rule.
+// inlineRuleOptions returns the options for a descriptor's own limit, which replaces m. If m's rule
+// comes from a rules file and is in shadow mode or off, the limit inherits that mode.
 func (s *Service) optionsInPlaceOf(m Match) []bucket.RuleOption {
 	if m.Rule == nil || m.isOfConfig {
 		return s.options.Override
@@ -149,7 +150,7 @@ func (s *Service) optionsInPlaceOf(m Match) []bucket.RuleOption {
 	return append(slices.Clip(s.options.Override), bucket.WithMode(mode))
 }
 
-// keyOfAll returns the key for all values of a descriptor.
+// keyOfEntries builds a limiter key from all values of a descriptor.
 func keyOfAll(entries []*common.RateLimitDescriptor_Entry, asTheyAre bool) string {
 	values := make([]string, len(entries))
 	for i, e := range entries {
@@ -161,7 +162,7 @@ func keyOfAll(entries []*common.RateLimitDescriptor_Entry, asTheyAre bool) strin
 	return joinKey(values)
 }
 
-// replace removes the matches that other matches replace.
+// dropReplaced clears each match whose name is listed in another match's Replaces.
 func replace(parts []part) {
 	var replaced []string
 	for i := range parts {

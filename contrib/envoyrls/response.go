@@ -61,7 +61,7 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 }
 
 // untilReset returns the seconds until the denied request can pass, or else until the bucket is
-// full. The result is rounded up, because Envoy ignores a part of a second.
+// full. The result is rounded up, because Envoy ignores fractions of a second.
 func untilReset(d *bucket.Decision) int64 {
 	t := d.ResetAfter
 	switch {
@@ -73,7 +73,8 @@ func untilReset(d *bucket.Decision) int64 {
 	return ratelimitfields.RoundUp(t, time.Second)
 }
 
-// untilWindowEnds returns the time until the end of the window that a request would have now.
+// untilWindowEnds returns the time until the end of the window that a request made now would fall
+// into.
 func untilWindowEnds(l bucket.Limit) time.Duration {
 	window, err := limit.New(limit.Spec{
 		Kind: limit.FixedWindow, Count: 1, Burst: 1, Per: int64(l.Per),
@@ -86,8 +87,8 @@ func untilWindowEnds(l bucket.Limit) time.Duration {
 	return time.Duration(window.Until(window.Charge(limit.State{}, 1, now), 0, now))
 }
 
-// headers returns the fields for one part: the part with the longest RetryAfter, or for an allowed
-// request the part with the fewest tokens left.
+// headers returns the response headers, which describe a single part: the part with the longest
+// RetryAfter, or for an allowed request the part with the fewest tokens left.
 func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var best *part
 	for i := range parts {
@@ -118,7 +119,7 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	return values
 }
 
-// setRetryAfter sets the field for a denial, if a wait helps.
+// setRetryAfter sets the Retry-After header for a denial, unless waiting would not help.
 func setRetryAfter(h http.Header, d *bucket.Decision) {
 	if wait, known := ratelimitfields.UntilMore(d); known {
 		h.Set("Retry-After", strconv.FormatInt(ratelimitfields.RoundUp(wait, time.Second), 10))
@@ -133,7 +134,7 @@ func (p *part) isStricterThan(other *part) bool {
 	return p.decision.Remaining < other.decision.Remaining
 }
 
-// validText replaces bytes that aren't UTF-8. With them, the response could not be encoded.
+// validText replaces invalid UTF-8, which would make encoding the response fail.
 func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // RateLimitHeaders can be used as Options.Headers. It sets RateLimit-Limit, RateLimit-Remaining,

@@ -35,7 +35,7 @@ func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 	return &structpb.Struct{Fields: fields}
 }
 
-// describe returns the fields of one descriptor.
+// descriptorMetadata returns the dynamic metadata for one descriptor.
 func describe(d *common.RateLimitDescriptor) *structpb.Struct {
 	entries := &structpb.ListValue{}
 	for _, e := range d.GetEntries() {
@@ -51,7 +51,7 @@ func describe(d *common.RateLimitDescriptor) *structpb.Struct {
 	return &structpb.Struct{Fields: fields}
 }
 
-// merge adds missing fields to into, also in nested structs.
+// merge recursively copies fields between structs, keeping those that the destination already has.
 func merge(into, from *structpb.Struct) {
 	for name, value := range from.GetFields() {
 		old, exists := into.Fields[name]

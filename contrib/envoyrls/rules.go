@@ -50,10 +50,10 @@ import (
 // rules; see [Check].
 func Rules(set func() *rules.Set) Source { return &ruleSource{set: set} }
 
-// Markers are entries that take no part in the search for a rule.
+// Markers are descriptor entries that carry options for Shoal. Rule matching ignores them.
 const (
-	planKey   = "shoal_plan" // its value is the plan
-	costKey   = "shoal_cost" // its value is inAdvance
+	planKey   = "shoal_plan" // key of the entry that selects a plan
+	costKey   = "shoal_cost" // key of the entry that marks a cost as known in advance
 	inAdvance = "in_advance"
 )
 
@@ -66,11 +66,11 @@ type ruleSource struct {
 	index atomic.Pointer[ruleIndex]
 }
 
-// ruleIndex has the trees for one set.
+// ruleIndex holds the lookup trees for one rules.Set.
 type ruleIndex struct {
 	set      *rules.Set
 	domains  map[string]*tree
-	problems map[string]error // by the full name of the rule
+	problems map[string]error // keyed by the rule's full name
 }
 
 func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
@@ -131,7 +131,7 @@ func newRuleIndex(set *rules.Set) *ruleIndex {
 
 // add adds a rule to its tree. The error says why the rule matches nothing.
 func (x *ruleIndex) add(rule *bucket.Rule) error {
-	if rule.Plan() != "" { // Find looks for it when its rule has matched
+	if rule.Plan() != "" { // plans aren't in the tree; Find selects one after matching its rule
 		return checkPlan(x.set, rule)
 	}
 	domain, path, _ := strings.Cut(rule.Name(), "/")
@@ -164,7 +164,7 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 	return problem
 }
 
-// child returns the child for a key and a value, and makes a missing child.
+// ensureChild returns the child for a key and a value, creating it if necessary.
 func (t *tree) child(key, value string) *tree {
 	p := pair{key, value}
 	if t.exact == nil {
@@ -176,7 +176,7 @@ func (t *tree) child(key, value string) *tree {
 	return t.exact[p]
 }
 
-// childAlone returns the child for a key with any value, and makes a missing child.
+// ensureAnyValueChild returns the child for a key with any value, creating it if necessary.
 func (t *tree) childAlone(key string) *tree {
 	if t.alone == nil {
 		t.alone = map[string]*tree{}

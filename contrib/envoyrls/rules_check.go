@@ -32,8 +32,8 @@ func checkLimits(rule *bucket.Rule) error {
 	return nil
 }
 
-// checkPlan returns an error for a plan without its rule. A client could escape such plans by
-// naming none.
+// checkPlan returns an error if a plan's base rule is missing. A client could otherwise avoid the
+// limit by naming no plan.
 func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	if _, ok := set.Rule(plan.Name()); !ok {
 		return neverMatches("it is the plan %q of a missing rule; add the rule %q, or write an @ in a value as %%40", plan.Plan(), plan.Name())
@@ -41,7 +41,7 @@ func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	return nil
 }
 
-// checkLevel returns an error for a part of a rule's name that matches no entry of Envoy.
+// checkLevel returns an error if one key[=value] segment of a rule name can never match an entry.
 func checkLevel(key, value string, hasValue bool) error {
 	switch {
 	case key == "":
@@ -64,7 +64,7 @@ func checkLevel(key, value string, hasValue bool) error {
 	return nil
 }
 
-// isClient reports whether a value is an address, or the key of one.
+// isClientAddress reports whether value is an IP address, or a limiter key derived from one.
 func isClient(value string) bool {
 	_, ok := clientaddr.Default().KeyOfText(value)
 	return ok

@@ -9,14 +9,15 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// unit is a unit of time of the protocol.
+// A unit is a time unit in Envoy's protocol.
 type unit struct {
 	name string
 	per  time.Duration
 	code rls.RateLimitResponse_RateLimit_Unit
 }
 
-// units has the same lengths as envoyproxy/ratelimit. A month has 30 days, and a year 365 days.
+// units lists the time units as envoyproxy/ratelimit defines them: a month is 30 days, and a year
+// 365 days.
 var units = [...]unit{
 	{"SECOND", time.Second, rls.RateLimitResponse_RateLimit_SECOND},
 	{"MINUTE", time.Minute, rls.RateLimitResponse_RateLimit_MINUTE},
@@ -27,7 +28,7 @@ var units = [...]unit{
 	{"YEAR", 365 * bucket.Day, rls.RateLimitResponse_RateLimit_YEAR},
 }
 
-// unitOf returns the unit with the name. The case of the name is ignored.
+// unitOf returns the unit with the given name, ignoring case.
 func unitOf(name string) (unit, bool) {
 	for _, u := range units {
 		if strings.EqualFold(u.name, name) {
@@ -37,7 +38,7 @@ func unitOf(name string) (unit, bool) {
 	return unit{}, false
 }
 
-// unitCode returns the unit with the length per, or UNKNOWN. Envoy omits an unknown unit in its
+// unitCode returns the unit whose length is per, or UNKNOWN. Envoy omits an unknown unit in its
 // headers.
 func unitCode(per time.Duration) rls.RateLimitResponse_RateLimit_Unit {
 	for _, u := range units {
@@ -45,7 +46,7 @@ func unitCode(per time.Duration) rls.RateLimitResponse_RateLimit_Unit {
 			return u.code
 		}
 	}
-	if per == 12*bucket.Month { // a year in the text of a rule
+	if per == 12*bucket.Month { // Shoal's rule syntax defines a year as 12 months
 		return rls.RateLimitResponse_RateLimit_YEAR
 	}
 	return rls.RateLimitResponse_RateLimit_UNKNOWN

@@ -26,15 +26,15 @@ func (s *Service) reportDomain(ctx context.Context, domain string) {
 	s.shared.WarnOnce(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
 }
 
-// reportDescriptor counts a descriptor without a rule, and warns once for its keys. Values may be
-// credentials, and clients choose them.
+// recordUnmatched counts a descriptor that matches no rule, and warns once for each list of keys.
+// It doesn't log the values, which clients control and which may be credentials.
 func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
 	entries := withoutMarkers(d.GetEntries())
 	s.shared.WarnOnce(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(nameOfKeys(domain, entries)))
 }
 
-// nameOfKeys returns the name of the rule for all descriptors with the keys of the entries.
+// ruleNameForKeys returns the name of the rule that would match the entries' keys with any values.
 func nameOfKeys(domain string, entries []*common.RateLimitDescriptor_Entry) string {
 	path := []string{escape(domain)}
 	for _, e := range entries {

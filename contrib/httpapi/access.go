@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// checkAccess returns the errors in the options that say who may call the handler.
+// checkAccess validates the options that control who may call the handler.
 func checkAccess(o Options) (errs []error) {
 	switch err := o.Token.Check(); {
 	case o.NoToken && !o.Token.IsZero():
@@ -72,12 +72,12 @@ func tokenOf(r *http.Request) string {
 	return token
 }
 
-// refuseWebPages returns an error for each request that a foreign page could make a browser send.
+// refuseWebPages returns an error for each request that a third-party web page could make a browser
+// send.
 //
-// A page that has given its own name to this host (DNS rebinding) can set most headers, but not
-// Host. Any other page can't set X-Forwarded-For, because the API allows no preflight (CORS). That
-// header is the only sign for /auth, where proxies pass on the Origin and Sec-Fetch-Site of their
-// clients.
+// A page whose own domain resolves to this host (DNS rebinding) can set most headers, but not Host.
+// Other pages can't set X-Forwarded-For, because the API approves no CORS preflight. /auth must
+// rely on X-Forwarded-For, because proxies forward their clients' Origin and Sec-Fetch-Site.
 func (a *api) refuseWebPages(r *http.Request) error {
 	if host := (&url.URL{Host: r.Host}).Hostname(); !a.isOwnHost(host) {
 		return &problem{http.StatusForbidden, "Host", fmt.Sprintf("without a token, use an IP address or localhost, or allow the name %.253q", host)}

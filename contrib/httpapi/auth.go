@@ -13,8 +13,8 @@ import (
 // maxAuthKeySize is larger than maxKeySize, because a header may be a whole token, such as a JWT.
 const maxAuthKeySize = 8 << 10
 
-// auth answers a proxy's question whether a request may pass. It doesn't write the refusals of
-// package httpmw, which gives a gRPC client the status 200: a proxy would let that request pass.
+// auth tells a proxy whether a request may pass. It doesn't use httpmw's denial responses, because
+// those have status 200 for gRPC clients, and a proxy would let such a request pass.
 func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	rule, err := a.rule(r.PathValue("rule"))
 	if err != nil {
@@ -39,8 +39,8 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// pass charges a proxy's request, and returns at its turn. The error says why the request must not
-// pass.
+// chargeAndWait charges one token for a proxy's request, and waits for the request's turn if it is
+// queued. It returns an error if the request must not pass.
 func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
 	req, denial, err := a.service.Admit(r.Context(), []middleware.RemoteCharge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
 	if err != nil {
@@ -53,15 +53,15 @@ func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, ke
 	return nil
 }
 
-// authKey returns the key that the path asks for: that of a header, or without one that of the
-// client. Proxies pass on the client's headers, and Caddy also the client's query, so with any
-// other way to name the source a client could choose its own bucket.
+// authKey derives the key from the header named in the URL path, or from the client if the path
+// names none. Only the path may select the key's source: proxies forward the client's headers, and
+// Caddy also its query, so a client could use those to choose its own bucket.
 func (a *api) authKey(r *http.Request, header string) (string, error) {
 	if header == "" {
 		return a.clientKey(r)
 	}
 	sent := header
-	if http.CanonicalHeaderKey(header) == "Host" { // that of r is the sidecar
+	if http.CanonicalHeaderKey(header) == "Host" { // r.Host names the sidecar, not the original host
 		sent = "X-Forwarded-Host"
 	}
 	if r.Header.Get(sent) == "" && isPreflight(r) {
@@ -80,13 +80,13 @@ func (a *api) clientKey(r *http.Request) (string, error) {
 	return keyOf(r, a.forwarded, "X-Forwarded-For")
 }
 
-// keyOf calls a key function. field names it in errors.
+// keyOf calls a key function. field identifies the key's source in errors.
 func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 	key, err := source.Key(r)
 	switch {
 	case errors.Is(err, httpmw.ErrExempt):
 		return "", err
-	case err != nil, key == "": // the error may quote a credential, and the client sees this answer
+	case err != nil, key == "": // hide err from the client, because it may quote a credential
 		return "", invalid(field, "missing, but the limit needs it")
 	case len(key) > maxAuthKeySize:
 		return "", invalid(field, "%d bytes is too long; use at most %d", len(key), maxAuthKeySize)
@@ -94,9 +94,9 @@ func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 	return key, nil
 }
 
-// isPreflight reports whether the proxy asks about a request that a browser sends by itself (CORS).
-// A browser leaves out all headers that could be a key. A proxy sets one of two headers for the
-// method, and passes on the client's value of the other, so they must agree.
+// isPreflight reports whether the proxied request is a CORS preflight, in which browsers omit all
+// headers that could be a key. A proxy sets one of two headers for the original method, and the
+// client could forge the other, so all values must agree.
 func isPreflight(r *http.Request) bool {
 	methods := slices.Concat(r.Header["X-Forwarded-Method"], r.Header["X-Original-Method"])
 	if len(methods) == 0 {

@@ -131,9 +131,9 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	return mux, nil
 }
 
-// announceKeys tells the admin page how this API makes keys, so that an operator can enter an IPv6
-// address or a bearer token. The page learns key functions from the limits of httpmw; these limits
-// serve no request.
+// registerKeySources makes this API's key functions known to the admin page, so that an operator
+// can enter an IPv6 address or a bearer token. The page discovers key functions through httpmw
+// limits, so registerKeySources creates dummy limits that serve no requests.
 func (a *api) announceKeys() {
 	for _, key := range []httpmw.Key{a.forwarded, a.options.Client, httpmw.Header("Authorization")} {
 		if key != nil {
@@ -142,7 +142,7 @@ func (a *api) announceKeys() {
 	}
 }
 
-// noRoute explains a request that matches no route.
+// noRoute returns a helpful error for a request that matches no route.
 func noRoute(w http.ResponseWriter, r *http.Request) error {
 	switch path := r.URL.Path; {
 	case path == "/take", path == "/adjust", path == "/reset", path == "/usage":
@@ -171,7 +171,7 @@ func check(node *cluster.Node, o Options) error {
 	return errors.Join(append(errs, checkAccess(o)...)...)
 }
 
-// rule returns the rule with a name, if this API can apply it.
+// rule returns the named rule, or an error if it is unknown or limits concurrency.
 func (a *api) rule(name string) (*bucket.Rule, error) {
 	rule, ok := a.options.Rule(name)
 	if !ok || rule == nil {

@@ -10,15 +10,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// The answers of the JSON API. openapi.yaml describes their fields. Times are in seconds.
+// The responses of the JSON API. openapi.yaml describes their fields. Times are in seconds.
 type (
 	decision struct {
 		Allowed    bool          `json:"allowed"`
 		Reason     bucket.Reason `json:"reason"`
 		Limit      string        `json:"limit"`
-		Remaining  *int64        `json:"remaining,omitempty"`   // unknown if the owner wasn't asked
-		RetryAfter *float64      `json:"retry_after"`           // null if no wait helps
-		ResetAfter *float64      `json:"reset_after,omitempty"` // the same
+		Remaining  *int64        `json:"remaining,omitempty"`   // omitted if the owner wasn't asked
+		RetryAfter *float64      `json:"retry_after"`           // null if waiting would not help
+		ResetAfter *float64      `json:"reset_after,omitempty"` // omitted if the owner wasn't asked
 		Delay      float64       `json:"delay"`
 		Degraded   bool          `json:"degraded"`
 		Free       bool          `json:"free"`
@@ -118,7 +118,7 @@ func (a *api) usage(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// statusOf gives no denial a status of 2xx.
+// statusOf returns the HTTP status for a denial, which is never 2xx, or 200 if denial is nil.
 func statusOf(denial *middleware.Denial) int {
 	switch {
 	case denial == nil:
@@ -129,13 +129,13 @@ func statusOf(denial *middleware.Denial) int {
 	return http.StatusTooManyRequests
 }
 
-// setHeaders sets the headers of package httpmw.
+// setHeaders sets the same rate limit headers as package httpmw.
 func setHeaders(h http.Header, req *middleware.Remote, denial *middleware.Denial) {
 	for p := range req.Shown(denial) {
 		httpmw.SetHeaders(h, req.InForce(p), *p.State())
 	}
 	if denial != nil && denial.Impossible {
-		h.Del("Retry-After") // of another limit; no wait helps
+		h.Del("Retry-After") // another limit may have set it, but waiting would not help
 	}
 }
 
@@ -145,7 +145,7 @@ func newDecision(d bucket.Decision) decision {
 	if !answer.Free {
 		answer.Charged = d.Receipt.Tokens()
 	}
-	if d.WouldDeny { // nobody is to wait in the mode shadow
+	if d.WouldDeny { // shadow mode must not make the caller wait
 		d.RetryAfter, answer.Delay = 0, 0
 	}
 	if !d.BySlack && !d.Skipped {
@@ -158,14 +158,15 @@ func newDecision(d bucket.Decision) decision {
 }
 
 func newLimitUsages(limits []bucket.LimitUsage) []limitUsage {
-	list := []limitUsage{} // never null
+	list := []limitUsage{} // encodes as [], not null
 	for _, l := range limits {
 		list = append(list, limitUsage{l.Limit.String(), l.Limit.Capacity(), l.Used, l.Remaining, l.Debt, seconds(l.ResetAfter)})
 	}
 	return list
 }
 
-// seconds rounds up to milliseconds, so that a caller who waits that long isn't early.
+// seconds converts d to seconds, rounding up to a millisecond, so that a caller who waits that long
+// isn't early.
 func seconds(d time.Duration) float64 {
 	milliseconds := d / time.Millisecond
 	if d%time.Millisecond > 0 {

@@ -9,10 +9,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// problem is a refusal with its status.
+// A problem is an error with an HTTP status, which is sent as an RFC 9457 problem document.
 type problem struct {
 	status int
-	field  string // of the body, of the path, or a header; or "" for a denial
+	field  string // the offending body field, path element or header; "" for a denial
 	detail string
 }
 
@@ -25,7 +25,8 @@ func (p *problem) Error() string {
 
 // writeError writes a problem document (RFC 9457).
 func writeError(w http.ResponseWriter, err error) {
-	status, field := http.StatusServiceUnavailable, "" // the context has ended, the node is closed, or the owner is silent
+	// Default to 503: the context ended, the node is closed, or the owner is silent.
+	status, field := http.StatusServiceUnavailable, ""
 	if errors.Is(err, bucket.ErrNoDebt) {
 		err = &problem{http.StatusUnprocessableEntity, "rule", "it uses a sliding log, which can't be charged afterwards; use another algorithm"}
 	}
@@ -43,5 +44,5 @@ func writeError(w http.ResponseWriter, err error) {
 func writeJSON(w http.ResponseWriter, status int, contentType string, v any) {
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // fails only if the caller has gone
+	_ = json.NewEncoder(w).Encode(v) // fails only if the caller disconnected
 }

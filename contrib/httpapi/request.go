@@ -21,7 +21,7 @@ const (
 	maxBodySize = 8 << 10
 	maxKeySize  = 1024
 	maxCharges  = 16
-	maxCost     = int64(1<<53 - 1) // the largest exact integer of JavaScript
+	maxCost     = int64(1<<53 - 1) // JavaScript's Number.MAX_SAFE_INTEGER
 )
 
 // readCharges reads the body of /take: one charge, or a list of them.
@@ -69,8 +69,8 @@ func (a *api) readTarget(w http.ResponseWriter, r *http.Request) (*bucket.Rule, 
 	return a.target(fields)
 }
 
-// target returns the rule and the key of an object. more has the other fields that the object may
-// have.
+// parseTarget returns the rule and the key that a JSON object names. more lists any additional
+// fields that are allowed.
 func (a *api) target(fields object, more ...string) (rule *bucket.Rule, key string, err error) {
 	if err := fields.only(append([]string{"rule", "plan", "key", "address", "authorization"}, more...)...); err != nil {
 		return nil, "", err
@@ -86,11 +86,11 @@ func (a *api) target(fields object, more ...string) (rule *bucket.Rule, key stri
 	return rule, key, err
 }
 
-// object has the fields of a JSON object.
+// object holds the undecoded fields of a JSON object.
 type object map[string]json.RawMessage
 
 func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
-	// A page in a browser can't send this type to another origin without asking first.
+	// Require JSON, which a web page can't send to another origin without a CORS preflight.
 	if contentType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); contentType != "application/json" {
 		return nil, &problem{http.StatusUnsupportedMediaType, "Content-Type", "send application/json"}
 	}
@@ -111,7 +111,7 @@ func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
 	return fields, nil
 }
 
-// text returns a required string.
+// stringField returns the value of a required, non-empty string field.
 func (o object) text(field string) (string, error) {
 	var s string
 	if err := json.Unmarshal(o[field], &s); err != nil || s == "" {
@@ -123,7 +123,7 @@ func (o object) text(field string) (string, error) {
 	return s, nil
 }
 
-// only returns an error if the object has another field than the given ones.
+// checkFields returns an error if the object has a field that is not in allowed.
 func (o object) only(allowed ...string) error {
 	for _, name := range slices.Sorted(maps.Keys(o)) {
 		if !slices.Contains(allowed, name) {
@@ -133,7 +133,7 @@ func (o object) only(allowed ...string) error {
 	return nil
 }
 
-// charges returns the field charges, which must be the only one.
+// charges parses the "charges" field, which must be the object's only field.
 func (o object) charges() (list []object, err error) {
 	if err := o.only("charges"); err != nil {
 		return nil, err
@@ -154,8 +154,8 @@ func (o object) ruleName() (string, error) {
 	return name + "@" + plan, err
 }
 
-// key returns the field key, or the key that package httpmw makes of the field address or
-// authorization.
+// key returns the "key" field, or derives the key from "address" or "authorization" as package
+// httpmw does.
 func (o object) key() (string, error) {
 	given := slices.DeleteFunc([]string{"key", "address", "authorization"}, func(field string) bool { return o[field] == nil })
 	switch {
@@ -181,10 +181,11 @@ func (o object) addressKey() (string, error) {
 	return key, nil
 }
 
-// authorizationKey has no bound but that of the body, because a JWT may be long.
+// authorizationKey derives the key from the "authorization" field. Only maxBodySize limits the
+// field's length, because a JWT may be long.
 func (o object) authorizationKey() (string, error) {
 	var value string
-	_ = json.Unmarshal(o["authorization"], &value) // another type leaves it empty
+	_ = json.Unmarshal(o["authorization"], &value) // a non-string leaves value empty
 	key := middleware.HeaderKey("Authorization", value)
 	if key == "" {
 		return "", invalid("authorization", "expected the value of the Authorization header, with valid base64 after Basic")
@@ -192,9 +193,9 @@ func (o object) authorizationKey() (string, error) {
 	return key, nil
 }
 
-// integer returns a required number from least to maxCost.
+// intField returns the value of a required integer field, which must be in [least, maxCost].
 func (o object) integer(field string, least int64) (int64, error) {
-	n := least - 1 // stays after null
+	n := least - 1 // out of range, so that JSON null, which leaves n unchanged, is rejected
 	if json.Unmarshal(o[field], &n) != nil || n < least || n > maxCost {
 		return 0, invalid(field, "expected a whole number from %d to %d", least, maxCost)
 	}

@@ -73,7 +73,7 @@ type instruments struct {
 	err         error // the first error
 }
 
-// add makes an instrument.
+// add creates an observable gauge or counter. The first error is kept in r.err.
 func (r *instruments) add(name, unit, help string, kind series.Kind) (i metric.Float64Observable) {
 	var err error
 	if kind == series.Gauge {

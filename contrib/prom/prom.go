@@ -78,7 +78,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// histogram returns cumulative counts, as Prometheus demands.
+// histogram converts m to a Prometheus histogram, whose bucket counts are cumulative.
 func (m *metric) histogram(now *series.Sample) prometheus.Metric {
 	h := m.Histogram(now)
 	buckets, cumulative := map[float64]uint64{}, uint64(0)

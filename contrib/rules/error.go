@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// maxErrors is the largest number of mistakes in one error.
+// maxErrors is the maximum number of problems listed for one file.
 const maxErrors = 100
 
 // Error describes one problem in a rules file.
@@ -43,12 +43,12 @@ func (e *Error) Error() string {
 // Unwrap returns the underlying error from package bucket or the YAML library, or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
-// errorf adds a mistake at n. rule is "" outside of the rules.
+// errorf records an error at n's position. rule is "" if the error doesn't concern a rule.
 func (p *parser) errorf(n *yaml.Node, rule string, format string, args ...any) {
 	p.add(&Error{Line: n.Line, Column: n.Column, Rule: rule, Problem: fmt.Sprintf(format, args...)})
 }
 
-// addError adds errors of package bucket about n.
+// addError records an error from package bucket at n's position, splitting joined errors.
 func (p *parser) addError(n *yaml.Node, rule string, err error) {
 	causes := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
@@ -59,7 +59,7 @@ func (p *parser) addError(n *yaml.Node, rule string, err error) {
 	}
 }
 
-// problem returns the text of an error of package bucket, without the name of the rule.
+// problemText returns the message of an error from package bucket, without the rule's name.
 func problem(err error) string {
 	text := strings.TrimPrefix(err.Error(), "bucket: ")
 	if rest, ok := strings.CutPrefix(text, "rule "); ok {
@@ -72,7 +72,8 @@ func problem(err error) string {
 
 func (p *parser) add(e *Error) {
 	e.File = p.file
-	if p.count++; p.count <= maxErrors {
+	p.count++
+	if p.count <= maxErrors {
 		p.errs = append(p.errs, e)
 	}
 }
@@ -84,7 +85,7 @@ func (p *parser) err() error {
 	return errors.Join(p.errs...)
 }
 
-// shorten returns a text that is short enough for a message.
+// shorten truncates s for use in an error message.
 func shorten(s string) string {
 	n := 50
 	if len(s) <= n {

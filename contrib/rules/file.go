@@ -39,16 +39,16 @@ type File struct {
 	options Options
 	state   atomic.Pointer[state]
 
-	reloads chan chan error // requests of Reload
-	close   func()          // closes closing once
+	reloads chan chan error // Reload sends a channel here to receive its result
+	close   func()          // closes the closing channel; idempotent
 	closing chan struct{}
-	closed  chan struct{} // closed at the end of run
+	closed  chan struct{} // closed when run returns
 }
 
-// state has the rules in force. A state never changes.
+// state holds the rules in force. It is immutable.
 type state struct {
 	set *Set
-	err error // the mistake in a newer content of the file, or nil
+	err error // why the latest version of the file was rejected, or nil
 }
 
 // Open reads a file and watches it for changes until Close is called. The errors are those of Load,
@@ -110,7 +110,7 @@ func (f *File) Close() error {
 	return nil
 }
 
-// parse returns the rules of a content, or all mistakes.
+// parse parses the file's content, and checks that all required rules are present.
 func (f *File) parse(found content) (*Set, error) {
 	if found.err != nil {
 		return nil, found.err
@@ -132,7 +132,7 @@ func (f *File) parse(found content) (*Set, error) {
 type content struct {
 	data []byte
 	err  error
-	hash [sha256.Size]byte // of data or err
+	hash [sha256.Size]byte // hash of data, or of err's message
 }
 
 func readContent(path string) content {
@@ -143,7 +143,7 @@ func readContent(path string) content {
 	return content{data: data, hash: sha256.Sum256(data)}
 }
 
-// notInForce returns the error for a content with a mistake.
+// reloadError wraps err to say that the previous rules stay in force.
 func notInForce(err error) error {
 	return fmt.Errorf("rules: the previous rules stay in force: %w", err)
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// watch is the state of the goroutine that reads the file again.
+// watcher is the state of the goroutine that polls the file.
 type watch struct {
 	file   *File
 	parsed [sha256.Size]byte // the hash of the last parsed content
-	last   [sha256.Size]byte // the hash of the content at the last check
+	last   [sha256.Size]byte // the hash of the content at the last poll
 }
 
-// run checks the file until Close.
+// run polls the file and serves Reload calls until Close.
 func (f *File) run(w watch) {
 	defer close(f.closed)
 	var checks <-chan time.Time
@@ -42,7 +42,7 @@ func (f *File) run(w watch) {
 	}
 }
 
-// update parses a new content, and puts its rules in force unless there is a mistake.
+// update parses the content if it changed, and puts its rules in force if they are valid.
 func (w *watch) update(found content) {
 	if found.hash == w.parsed {
 		return
@@ -64,7 +64,8 @@ func (w *watch) update(found content) {
 	}
 }
 
-// keep takes the unchanged rules from an older set, and returns the names of the others.
+// reuseUnchanged replaces each unchanged rule in s with its instance from old. It returns the names
+// of the new and changed rules.
 func (s *Set) keep(old *Set) (changed []string) {
 	for _, name := range s.names {
 		if before := old.rules[name]; before != nil && isSame(before, s.rules[name]) {
@@ -82,7 +83,7 @@ func isSame(a, b *bucket.Rule) bool {
 	})
 }
 
-// without returns the names that are not in the other set.
+// namesNotIn returns the names of the rules that are in s but not in other.
 func (s *Set) without(other *Set) (names []string) {
 	for _, name := range s.names {
 		if _, ok := other.rules[name]; !ok {

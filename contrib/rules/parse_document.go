@@ -9,14 +9,14 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// parser reads a file and collects its mistakes.
+// parser reads a file and collects its errors.
 type parser struct {
 	file  string
 	errs  []error // at most maxErrors
-	count int     // the number of all mistakes
+	count int     // total number of errors, including those beyond maxErrors
 }
 
-// document returns the root of the only document in the file. After a mistake the result is nil.
+// parseDocument returns the root of the file's only YAML document, or nil after recording an error.
 func (p *parser) document(data []byte) *yaml.Node {
 	if len(data) > MaxSize {
 		p.add(&Error{Problem: "the file is over 1 MiB; split it, or remove comments"})
@@ -26,7 +26,8 @@ func (p *parser) document(data []byte) *yaml.Node {
 		p.add(&Error{Line: line, Column: column, Problem: "invalid byte; save the file as UTF-8"})
 		return nil
 	}
-	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false)) // fields reports such keys with both lines
+	// Allow duplicate keys here; parser.fields reports them with both line numbers.
+	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false))
 	if err != nil {
 		p.syntax(err)
 		return nil
@@ -52,7 +53,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	return doc.Content[0]
 }
 
-// syntax adds an error of the YAML library.
+// addSyntaxError records an error from the YAML library.
 func (p *parser) syntax(err error) {
 	f := &Error{Problem: err.Error(), cause: err}
 	if e, ok := errors.AsType[*yaml.LoadError](err); ok {
@@ -69,7 +70,7 @@ func (p *parser) syntax(err error) {
 }
 
 // unreadable finds the first byte that isn't UTF-8, or the first control character that YAML
-// forbids. The error of the library has no position.
+// forbids. The YAML library reports such errors without a position.
 func unreadable(data []byte) (line, column int, found bool) {
 	line, column = 1, 1
 	for len(data) > 0 {

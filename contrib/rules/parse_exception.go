@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// exceptions reads the value of the field exceptions, and gives them to the rules.
+// parseExceptions parses the "exceptions" field, and attaches the exceptions to the rules in set.
 func (p *parser) exceptions(n *yaml.Node, set *Set) {
 	if !p.isMapping(n, "", "the name of a rule, and below it the keys") {
 		return
@@ -48,7 +48,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 	}
 }
 
-// isMapping reports whether n has fields. A blank has none, which is no mistake.
+// expectMapping reports whether n is a mapping. If not, it records an error, unless n is blank.
 func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
 	if p.plain(n, rule) && n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
 		p.errorf(n, rule, "expected exceptions, not a %s; write %s", kindName(n), content)
@@ -56,7 +56,7 @@ func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
 	return n.Kind == yaml.MappingNode
 }
 
-// change reads one exception. It must fit one of the rules.
+// parseChange parses one exception's change, which must apply to at least one of the rules.
 func (p *parser) change(f field, name string, rules []*bucket.Rule) (_ bucket.Change, ok bool) {
 	if network, err := netip.ParsePrefix(f.name); err == nil && network != network.Masked() {
 		p.errorf(f.key, name, "the network %v has host bits set; use %v, or the address alone", network, network.Masked())

@@ -6,8 +6,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// plain reports whether n is neither an alias nor a tag. Without aliases and tags, the file says
-// everything about a rule in one place, and can't expand to a large document.
+// expectPlain records an error and returns false if n is an alias or has a tag. Forbidding both
+// keeps each rule's definition in one place, and stops a file from expanding to a huge document.
 func (p *parser) plain(n *yaml.Node, rule string) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:
@@ -20,7 +20,7 @@ func (p *parser) plain(n *yaml.Node, rule string) bool {
 	return false
 }
 
-// text reads a scalar of any YAML type.
+// parseScalar returns the text of a non-empty scalar of any YAML type, or records an error.
 func (p *parser) text(n *yaml.Node, rule string) (text string, ok bool) {
 	switch {
 	case !p.plain(n, rule):
@@ -54,7 +54,8 @@ type field struct {
 	key, value *yaml.Node
 }
 
-// fields returns the fields of a mapping. The keys must be unique texts.
+// fields yields the fields of a mapping. It records an error for each duplicate or invalid key, and
+// skips that field.
 func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 	return func(yield func(field) bool) {
 		lines := map[string]int{}
@@ -65,7 +66,8 @@ func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 				continue
 			}
 			if first := lines[f.name]; first > 0 {
-				p.errorf(f.key, "", "duplicate name, first used on line %d; keep one", first) // the name may be a customer's key
+				// Don't quote the name, which may be a customer's key.
+				p.errorf(f.key, "", "duplicate name, first used on line %d; keep one", first)
 				continue
 			}
 			lines[f.name] = f.key.Line

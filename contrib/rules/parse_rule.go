@@ -6,7 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// rules reads the root of a document.
+// parseRoot parses the document's rules and exceptions into set.
 func (p *parser) rules(root *yaml.Node, set *Set) {
 	if !p.plain(root, "") {
 		return
@@ -30,12 +30,12 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 	if rules == nil {
 		p.errorf(root, "", "missing rules field; add rules: and list the rules under it")
 	}
-	if exceptions != nil && p.count == 0 { // an exception for a faulty rule would be a mistake too
+	if exceptions != nil && p.count == 0 { // an invalid rule would cause spurious errors here
 		p.exceptions(exceptions, set)
 	}
 }
 
-// ruleList reads the value of the field rules.
+// parseRules parses the "rules" field into set.
 func (p *parser) ruleList(n *yaml.Node, set *Set) {
 	if !p.plain(n, "") {
 		return
@@ -54,9 +54,9 @@ func (p *parser) ruleList(n *yaml.Node, set *Set) {
 	}
 }
 
-// rule reads one rule. After a mistake the result is nil.
+// parseRule parses one rule. If the rule is invalid, it records an error and returns nil.
 func (p *parser) rule(f field) *bucket.Rule {
-	if _, err := bucket.ParseRule(f.name, "1/second"); err != nil { // only the name can be wrong
+	if _, err := bucket.ParseRule(f.name, "1/second"); err != nil { // validates the name alone
 		p.addError(f.key, f.name, err)
 		return nil
 	}

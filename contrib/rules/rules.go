@@ -115,13 +115,13 @@ func Load(path string) (*Set, error) {
 	return Parse(path, data)
 }
 
-// read returns the content of a file, and at most one byte more than MaxSize.
+// read returns up to MaxSize+1 bytes of a file, so that the parser can detect an oversized file.
 func read(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("rules: %w", err)
 	}
-	if !info.Mode().IsRegular() { // the read of a pipe could block
+	if !info.Mode().IsRegular() { // reading a pipe could block
 		return nil, fmt.Errorf("rules: %s is not a regular file", path)
 	}
 	f, err := os.Open(path)

@@ -15,7 +15,8 @@ const (
 // unknown Dialect.
 func (d Dialect) Schema() string { return d.statements().create }
 
-// statements take the arguments namespace, name and data, as far as they need them.
+// statements holds a dialect's SQL. Each statement takes as many of the arguments namespace, name
+// and data as it needs, in that order.
 type statements struct{ create, save, load, list, delete string }
 
 func (d Dialect) statements() statements {
@@ -30,7 +31,7 @@ func (d Dialect) statements() statements {
 		}
 	case MySQL:
 		return statements{
-			// VARCHAR would ignore case and trailing spaces.
+			// Use VARBINARY, because VARCHAR would ignore case and trailing spaces.
 			create: createTable("namespace VARBINARY(128) NOT NULL, name VARBINARY(64) NOT NULL, data LONGBLOB NOT NULL"),
 			save:   insert + "(?, ?, ?) ON DUPLICATE KEY UPDATE data = VALUES(data)",
 			load:   "SELECT data FROM shoal_snapshots WHERE namespace = ? AND name = ?",

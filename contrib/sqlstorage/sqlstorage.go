@@ -25,7 +25,7 @@ import (
 const (
 	// openTimeout is how long Open waits for the database.
 	openTimeout = 5 * time.Second
-	// maxConnections leaves the rest of the pool to the service.
+	// maxConnections bounds the connections in use, leaving the rest of the pool to the service.
 	maxConnections = 4
 )
 
@@ -80,7 +80,7 @@ type storage struct {
 	db         *sql.DB
 	namespace  string
 	statements statements
-	turns      chan struct{} // a semaphore for maxConnections
+	turns      chan struct{} // semaphore of size maxConnections
 	hasTable   atomic.Bool
 }
 
@@ -106,7 +106,9 @@ func (s *storage) Load(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (s *storage) List(ctx context.Context) ([]string, error) {
-	s.hasTable.Store(false) // a node lists to find what is lost, so a dropped table must look empty
+	// Check the table again. A node calls List to detect lost snapshots, so a dropped table must
+	// yield an empty list, not an error.
+	s.hasTable.Store(false)
 	return query[string](ctx, s, s.statements.list, s.namespace)
 }
 
@@ -141,7 +143,7 @@ func query[T any](ctx context.Context, s *storage, statement string, args ...any
 	return values, nil
 }
 
-// do runs a statement when it has its turn, and the table exists.
+// do acquires the semaphore, ensures that the table exists, and runs statement in a transaction.
 func (s *storage) do(ctx context.Context, a access, statement func(*sql.Tx) error) error {
 	err := s.inTurn(ctx, func(ctx context.Context) error {
 		if err := s.ensureTable(ctx); err != nil {
@@ -149,7 +151,7 @@ func (s *storage) do(ctx context.Context, a access, statement func(*sql.Tx) erro
 		}
 		err := s.inTransaction(ctx, a, statement)
 		if err != nil {
-			s.hasTable.Store(false) // it may have been dropped
+			s.hasTable.Store(false) // the table may have been dropped
 		}
 		return err
 	})
@@ -157,15 +159,16 @@ func (s *storage) do(ctx context.Context, a access, statement func(*sql.Tx) erro
 	case err == nil:
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		// The socket of a stopped database is missing. If this error were wrapped, the node would
-		// take the blob for missing, and never ask again.
+		// The database is stopped, so its Unix socket is missing. Don't wrap the error: the node
+		// would conclude that the blob doesn't exist, and never retry.
 		return fmt.Errorf("sqlstorage: %v", err)
 	}
 	return fmt.Errorf("sqlstorage: %w", err)
 }
 
-// inTurn runs f when it has its turn, and returns as soon as ctx ends. lib/pq goes on waiting for a
-// silent server. Then f keeps its turn, so that such calls can't use up the service's pool.
+// withSemaphore runs f while holding the semaphore. It returns as soon as ctx ends, even if f
+// hangs, as lib/pq does on a silent server. A hanging f keeps holding the semaphore, so that such
+// calls can't exhaust the service's pool.
 func (s *storage) inTurn(ctx context.Context, f func(context.Context) error) error {
 	select {
 	case s.turns <- struct{}{}:
@@ -187,8 +190,8 @@ func (s *storage) inTurn(ctx context.Context, f func(context.Context) error) err
 
 var errNoTable = errors.New("the table shoal_snapshots can't be read or created")
 
-// ensureTable creates the table, unless it exists. The error wraps errNoTable if the database
-// answers, and refuses.
+// ensureTable creates the table, unless it exists. The error wraps errNoTable if the database is
+// reachable but the table can be neither read nor created.
 func (s *storage) ensureTable(ctx context.Context) error {
 	if s.hasTable.Load() {
 		return nil
@@ -200,7 +203,7 @@ func (s *storage) ensureTable(ctx context.Context) error {
 		return nil
 	}
 	// Replicas A and B start together, and both create the table. PostgreSQL may fail B's statement
-	// despite IF NOT EXISTS, so only the second look counts.
+	// despite IF NOT EXISTS, so success depends only on whether the table is readable afterwards.
 	createErr := s.inTransaction(ctx, readWrite, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, s.statements.create)
 		return err

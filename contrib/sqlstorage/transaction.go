@@ -7,7 +7,8 @@ import (
 	"errors"
 )
 
-// access is the mode of a transaction. On a standby, lib/pq can begin only a read-only one.
+// txMode is the access mode of a transaction. On a standby database, lib/pq can begin only
+// read-only transactions.
 type access int
 
 const (
@@ -15,9 +16,10 @@ const (
 	readWrite
 )
 
-// inTransaction must surround every statement. lib/pq sends a statement and its arguments
-// separately. Outside a transaction, a pooler such as PgBouncer may switch the server connection in
-// between, and then one of the application's statements runs with our arguments.
+// inTransaction runs statement in a transaction. Every statement needs one, because lib/pq sends a
+// statement and its arguments separately. Outside a transaction, a pooler such as PgBouncer may
+// switch the server connection in between, and then one of the application's statements runs with
+// our arguments.
 func (s *storage) inTransaction(ctx context.Context, a access, statement func(*sql.Tx) error) error {
 	conn, tx, err := s.begin(ctx, a)
 	if err != nil {
@@ -34,8 +36,8 @@ func (s *storage) inTransaction(ctx context.Context, a access, statement func(*s
 	return err
 }
 
-// begin is sql.DB.BeginTx, but also returns the connection. Like that, it passes over a few
-// connections that the server has closed while they were idle.
+// begin starts a transaction, and returns it with its connection. Like sql.DB.BeginTx, it retries a
+// few times if the server closed an idle connection.
 func (s *storage) begin(ctx context.Context, a access) (*sql.Conn, *sql.Tx, error) {
 	const attempts = 3
 	for range attempts {
@@ -55,8 +57,8 @@ func (s *storage) begin(ctx context.Context, a access) (*sql.Conn, *sql.Tx, erro
 	return nil, nil, driver.ErrBadConn
 }
 
-// discard closes a connection instead of returning it to the pool. After a failover it may lead to
-// a read-only standby, and the pool would offer it for ever.
+// discard closes a connection instead of returning it to the pool. After a failover the connection
+// may lead to a read-only standby, and the pool would reuse it forever.
 func discard(conn *sql.Conn) {
 	_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// withZeros returns the counts of all possible paths and outcomes for each rule in the list. A
-// series that appeared with its first denial would hide that denial from rate() and increase().
+// withZeros adds a zero count for each possible path and outcome that a rule in counted lacks. If a
+// series first appeared with its first denial, rate() and increase() would miss that denial.
 func withZeros(counted []cluster.DecisionCount) []cluster.DecisionCount {
 	var all []cluster.DecisionCount
 	exists := map[cluster.DecisionCount]bool{}

@@ -1,12 +1,12 @@
-// Package series lists Shoal's metrics in one table. Each row has the name, the unit, the labels
-// and the value in a Sample. The packages for Prometheus (contrib/prom) and OpenTelemetry
-// (contrib/otel) use the same table, so both export the same metrics. A test compares the table
-// with docs/observability.md. To add a metric, add a row to Table.
+// Package series lists Shoal's metrics in one table. Each row holds a name, a unit, labels, and a
+// function that reads the value from a Sample. The packages for Prometheus (contrib/prom) and
+// OpenTelemetry (contrib/otel) use the same table, so both export the same metrics. A test compares
+// the table with docs/observability.md. To add a metric, add a row to Table.
 //
-// Names have the form of OpenTelemetry, such as shoal.copy.lag, and units the form of UCUM. The
-// name for Prometheus follows from both, by the rules of OpenTelemetry: dots become underscores,
-// the units seconds and bytes are appended, and counters end in _total. So a dashboard for
-// Prometheus also works for exported OpenTelemetry metrics.
+// Names follow OpenTelemetry's conventions, as in shoal.copy.lag, and units follow UCUM. The
+// Prometheus name is derived from both by OpenTelemetry's rules: dots become underscores, the units
+// seconds and bytes are appended, and counters end in _total. So a dashboard for Prometheus also
+// works for exported OpenTelemetry metrics.
 //
 // The values of labels are names of rules, names and addresses of replicas, and words from short
 // lists. A key is never a label: the number of keys has no bound, and keys may be personal data.
@@ -25,7 +25,7 @@ import (
 type Kind uint8
 
 const (
-	// Counter begins with 0 at the start of the node, and only rises.
+	// Counter is 0 when the node starts, and only increases.
 	Counter Kind = iota
 	// Gauge is the current value.
 	Gauge
@@ -46,14 +46,15 @@ type Sample struct {
 
 // Metric is one row of the table.
 type Metric struct {
-	Name   string // in OpenTelemetry
-	Unit   string // in UCUM
+	Name   string // OpenTelemetry name, such as "shoal.copy.lag"
+	Unit   string // UCUM unit, such as "s" or "By"
 	Kind   Kind
 	Labels []string
 	Help   string
 	// Values calls add for each value. Values is nil for a histogram.
 	Values func(m *Sample, add Add)
-	// Histogram returns the counts. A value divided by Divisor has the unit Unit.
+	// Histogram returns a histogram's counts. Dividing its bounds and its sum by Divisor converts
+	// them to Unit.
 	Histogram func(m *Sample) cluster.Histogram
 	Divisor   float64
 }

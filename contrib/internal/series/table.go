@@ -21,8 +21,8 @@ func Table() []Metric {
 	return all
 }
 
-// untilClosed ends a gauge at Close. A process may serve metrics for minutes after that, and would
-// seem to be cut off from its cluster.
+// untilClosed wraps a gauge so that it reports nothing once the node is closed. A process may serve
+// metrics for minutes after Close, and would otherwise seem to be cut off from its cluster.
 func untilClosed(values func(*Sample, Add)) func(*Sample, Add) {
 	return func(m *Sample, add Add) {
 		if !m.Closed {
@@ -69,8 +69,8 @@ func buckets() []Metric {
 	}
 }
 
-// ofStores returns a metric with a value for the buckets of this replica and a value for the local
-// shares.
+// perStoreMetric returns a metric with one value for each of the two stores: the regular buckets
+// ("keys") and the local shares ("shares").
 func ofStores(name, unit string, kind Kind, help string, value func(*cluster.BucketMetrics) int64) Metric {
 	return Metric{
 		Name: name, Unit: unit, Kind: kind, Labels: []string{"store"}, Help: help,
@@ -81,7 +81,7 @@ func ofStores(name, unit string, kind Kind, help string, value func(*cluster.Buc
 	}
 }
 
-// hashBits is the number of bits of an integer that a float64 can hold.
+// hashBits is the number of hash bits to export, few enough that a float64 holds them exactly.
 const hashBits = 52
 
 func members() []Metric {
@@ -111,7 +111,8 @@ func members() []Metric {
 	}
 }
 
-// missingLinks names a link by the addresses of its ends, in an order that is the same at both.
+// missingLinks reports 1 for the link to each lost member and missing seed. The label holds the two
+// addresses in sorted order, so that both ends report the same label.
 func missingLinks(m *Sample, add Add) {
 	self, missing := m.Status.Address, slices.Concat(m.Status.LostMembers, m.Status.MissingSeeds)
 	slices.Sort(missing)
