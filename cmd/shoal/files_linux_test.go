@@ -56,6 +56,6 @@ func TestNoPortStarvesAnother(t *testing.T) {
 	askEnvoy(t, log.address(t, "envoy"))
 	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", sidecar.Process.Pid))
 	if err != nil || len(files) > 512 || strings.Contains(log.String(), "too many open files") {
-		t.Errorf("%d files are open: %v\n%s", len(files), err, log)
+		t.Errorf("the sidecar has %d open files (error %v), want at most 512 and no complaint in the log:\n%s", len(files), err, log)
 	}
 }

@@ -100,7 +100,7 @@ func askEnvoy(t *testing.T, address string) {
 	answer, err := rls.NewRateLimitServiceClient(conn).ShouldRateLimit(t.Context(), &rls.RateLimitRequest{Domain: "edge", HitsAddend: 7,
 		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: "tenant", Value: "acme"}}}, {}}})
 	if answer.GetOverallCode() != rls.RateLimitResponse_OK {
-		t.Errorf("Envoy got %v, %v", answer, err)
+		t.Errorf("ShouldRateLimit() = %v, %v; want OK", answer, err)
 	}
 }
 
@@ -164,12 +164,12 @@ func TestSidecar(t *testing.T) {
 		body, _ := io.ReadAll(w.Body)
 		w.Body.Close()
 		if w.StatusCode != tt.status || !strings.Contains(string(body), tt.text) {
-			t.Errorf("%s: %d %.200s", tt.url, w.StatusCode, body)
+			t.Errorf("response from %s = %d %.200s, want %d with %q", tt.url, w.StatusCode, body, tt.status, tt.text)
 		}
 	}
 	stop()
 	if err := <-ended; err != nil || strings.Contains(log.String(), secret) {
-		t.Errorf("%v\n%s", err, log)
+		t.Errorf("run() = %v, want nil and no secret in the log:\n%s", err, log)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestMistakeInTheRulesIsAMetric(t *testing.T) {
 func TestDefaultsAreLoopback(t *testing.T) {
 	o, err := parseOptions([]string{"-rules", "rules.yaml", "-no-token"}, io.Discard)
 	if err != nil || o.listen != "127.0.0.1:7480" || o.operations != "127.0.0.1:7481" || o.envoy != "" {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("parseOptions() = %+v, %v; want loopback ports 7480 and 7481, and no Envoy address", o, err)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestCommandsOfTheDocs(t *testing.T) {
 			_, err = parseOptions(args, io.Discard) // running it would take the default ports
 		}
 		if err != nil {
-			t.Errorf("%s: %v", command[0], err)
+			t.Errorf("command %q failed: %v", command[0], err)
 		}
 	}
 }
@@ -262,7 +262,7 @@ func TestCommandLine(t *testing.T) {
 		out := new(output)
 		err := run(t.Context(), tt.args, out, out)
 		if (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) || !strings.Contains(out.String(), tt.output) {
-			t.Errorf("%v: %v\n%s", tt.args, err, out)
+			t.Errorf("run(%q) = %v with output %q, want error %q and output containing %q", tt.args, err, out, tt.err, tt.output)
 		}
 	}
 }
@@ -273,7 +273,7 @@ func TestSidecarRefusesGuessableCredentials(t *testing.T) {
 	t.Setenv("SHOAL_ADMIN_PASSWORD", secret[1:])
 	_, err := parseOptions([]string{"-rules", "rules.yaml"}, io.Discard)
 	if err == nil || !regexp.MustCompile("TOKEN is a placeholder.*\n.*PASSWORD has 31 characters").MatchString(err.Error()) {
-		t.Fatal(err)
+		t.Fatalf("parseOptions() = %v, want errors for the placeholder token and the short password", err)
 	}
 	leak.Check(t, placeholder, err)
 	leak.Check(t, secret[1:], err)

@@ -51,7 +51,7 @@ func TestNothingIsDecidedBeforeReady(t *testing.T) {
 	}
 	defer w.Body.Close()
 	if body, _ := io.ReadAll(w.Body); w.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), notReady) {
-		t.Errorf("%d %s", w.StatusCode, body)
+		t.Errorf("response before joining = %d %s, want 503 with %q", w.StatusCode, body, notReady)
 	}
 
 	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -61,9 +61,9 @@ func TestNothingIsDecidedBeforeReady(t *testing.T) {
 	defer conn.Close()
 	_, err = rls.NewRateLimitServiceClient(conn).ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "edge", Descriptors: []*common.RateLimitDescriptor{{}}})
 	if status.Code(err) != codes.Unavailable {
-		t.Errorf("Envoy got %v", err)
+		t.Errorf("ShouldRateLimit() = %v, want Unavailable", err)
 	}
 	if answer, err := health.NewHealthClient(conn).Check(ctx, &health.HealthCheckRequest{}); answer.GetStatus() != health.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("the health is %v, %v", answer, err)
+		t.Errorf("Check() = %v, %v; want NOT_SERVING", answer, err)
 	}
 }

@@ -50,7 +50,7 @@ func TestDatabaseRequiresTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		if requires := config.TLSConfig != nil && len(config.Fallbacks) == 0; requires != want {
-			t.Errorf("%q: TLS is required: %t", query, requires)
+			t.Errorf("URL with query %q requires TLS = %t, want %t", query, requires, want)
 		}
 	}
 }

@@ -37,8 +37,9 @@ func FuzzForms(f *testing.F) {
 			r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			r.SetBasicAuth("alice", password)
-			if handler.ServeHTTP(w, r); w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
-				t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			handler.ServeHTTP(w, r)
+			if w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
+				t.Errorf("response from %s = %d %s, want valid JSON and a status below 500", path, w.Code, w.Body)
 			}
 		}
 	})

@@ -26,7 +26,7 @@ func TestBucketOfEverybody(t *testing.T) {
 	s.want(s.ask("POST", "/block", form("rule", "total", "key", "alice", "until", "1h")), `all clients share`)
 	s.want(s.ask("POST", "/block", form("rule", "users", "key", "", "until", "1h")), `all clients share`)
 	if blocks := s.node.Overrides(); len(blocks) > 0 {
-		t.Errorf("blocked: %v", blocks)
+		t.Errorf("Overrides() = %v, want none", blocks)
 	}
 	s.want(s.browse("/block", form("rule", "total", "exact", "all", "until", "1h")), "ALL clients")
 	s.want(s.ask("POST", "/block", form("rule", "total", "exact", "all", "until", "1h")), "is blocked")
@@ -61,7 +61,7 @@ func TestDeniedKeyThatAFormCannotCarry(t *testing.T) {
 			s.take(key)
 		}
 		if got := strings.Contains(s.ask("GET", "/", nil).Body.String(), `<button name="exact"`); got != canLookUp {
-			t.Errorf("%q has a button: %v", key, got)
+			t.Errorf("key %q has a lookup button = %v, want %v", key, got, canLookUp)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestBrowserIsAskedFirst(t *testing.T) {
 		s.want(s.browse(path, f), "Nothing has changed yet")
 	}
 	if d := s.take("alice"); !d.Allowed || d.Remaining != 0 || len(s.node.Overrides()) > 0 {
-		t.Errorf("%+v, settings %v", d, s.node.Overrides())
+		t.Errorf("take(alice) = %+v with overrides %v, want allowed with 0 remaining and no overrides", d, s.node.Overrides())
 	}
 }
 
@@ -91,7 +91,7 @@ func TestResetEndsTheBlockOfAnUnusedKey(t *testing.T) {
 	}
 	w := s.ask("POST", "/reset", form("rule", "login", "key", "alice"))
 	if !s.take("alice").Allowed {
-		t.Errorf("still blocked after %s", w.Body)
+		t.Errorf("take(alice) was denied, want allowed after POST /reset returned %s", w.Body)
 	}
 }
 

@@ -111,18 +111,18 @@ func TestAuthorization(t *testing.T) {
 	for path, right := range routes {
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodOptions} {
 			if w := s.ask(method, path, off, "Authorization", ""); w.Code != http.StatusUnauthorized || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") || strings.Contains(w.Body.String(), "alice") {
-				t.Errorf("%s %s without authorization: %d %s", method, path, w.Code, w.Body)
+				t.Errorf("%s %s without authorization = %d %s, want 401 with a Basic challenge and no key", method, path, w.Code, w.Body)
 			}
 			if method == right || method == http.MethodHead && right == http.MethodGet {
 				continue
 			}
 			if w := s.ask(method, path, off); w.Code != http.StatusMethodNotAllowed {
-				t.Errorf("%s %s: %d", method, path, w.Code)
+				t.Errorf("%s %s = %d, want 405", method, path, w.Code)
 			}
 		}
 		for _, header := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Origin", "https://evil.example.org"}, {"Origin", "null"}} {
 			if w := s.ask(http.MethodPost, path, off, header...); w.Code != http.StatusForbidden && w.Code != http.StatusMethodNotAllowed {
-				t.Errorf("POST %s with %v: %d", path, header, w.Code)
+				t.Errorf("POST %s with %v = %d, want 403 or 405", path, header, w.Code)
 			}
 		}
 	}
@@ -131,7 +131,7 @@ func TestAuthorization(t *testing.T) {
 	}
 	for _, path := range []string{"/other", "/mode/", "/debug/pprof/"} {
 		if w := s.ask(http.MethodGet, path, nil); w.Code != http.StatusNotFound {
-			t.Errorf("%s: %d", path, w.Code)
+			t.Errorf("GET %s = %d, want 404", path, w.Code)
 		}
 	}
 }
@@ -162,10 +162,10 @@ func TestPasswordAndLog(t *testing.T) {
 	}{{password, 200}, {"", 401}, {password[1:], 401}} {
 		status, log := ask("carol", tt.given)
 		if status != tt.status || strings.Contains(log, "rejected a password") != (status == 401) || strings.Contains(log, password[1:]) {
-			t.Errorf("%+v: %d, log %q", tt, status, log)
+			t.Errorf("ask(carol, %q) = %d with log %q; want %d, a logged rejection only for 401, and no password in the log", tt.given, status, log, tt.status)
 		}
 		if status == 200 && (!strings.Contains(log, "operator=carol address=192.0.2.1:1234 action=mode status=200 rule=login digest=") || strings.Contains(log, "alice")) {
-			t.Errorf("log: %s", log)
+			t.Errorf("log = %q, want carol's action with a digest instead of the key", log)
 		}
 	}
 }
@@ -178,16 +178,16 @@ func TestWrongPasswordsLockNobodyOut(t *testing.T) {
 		for range 40 * 2 {
 			for _, guess := range []string{"", basic("eve", "guess")} {
 				if w := s.ask("GET", "/rules", nil, "Authorization", guess); w.Code != http.StatusUnauthorized {
-					t.Fatalf("a guess gets %d", w.Code)
+					t.Fatalf("GET /rules with a wrong password = %d, want 401", w.Code)
 				}
 			}
 			if w := s.ask("GET", "/rules", nil, "Authorization", basic("carol", password)); w.Code != http.StatusOK || w.Header().Get("Set-Cookie") != "" {
-				t.Fatalf("the operator gets %d %v", w.Code, w.Header())
+				t.Fatalf("GET /rules with the password = %d %v, want 200 without a cookie", w.Code, w.Header())
 			}
 			time.Sleep(time.Second / 2)
 		}
 		if n := strings.Count(log.String(), "rejected a password"); n != bounded.RecordsPerMinute {
-			t.Errorf("%d records", n)
+			t.Errorf("logged %d rejected passwords, want %d", n, bounded.RecordsPerMinute)
 		}
 	})
 }
@@ -224,12 +224,12 @@ func TestInvalidPasswords(t *testing.T) {
 		"choose one":                 {Password: credential.New(password), Authorize: func(*http.Request) bool { return true }},
 	} {
 		if _, err := admin.New(s.node, o); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("New() = %v, want an error containing %q", err, want)
 		}
 	}
 }
 
-// Each action is one record with its note, also if the form has only an id. No record has the key.
+// Each action is one record with its note, even if the form has only an id. No record has the key.
 func TestLogHasEachActionWithItsNote(t *testing.T) {
 	s := newServer(t)
 	var log bytes.Buffer
@@ -256,7 +256,7 @@ func TestLogHasEachActionWithItsNote(t *testing.T) {
 	}
 	s.ask("POST", "/block", form("rule", "login", "key", "alice", "until", "never"))
 	if strings.Contains(log.String(), "alice") {
-		t.Errorf("log: %s", &log)
+		t.Errorf("log = %q, want no mention of the key alice", &log)
 	}
 }
 
@@ -331,7 +331,7 @@ func TestActions(t *testing.T) {
 	} {
 		w := s.ask(http.MethodPost, step.path, step.form)
 		if w.Code != step.status || !strings.Contains(w.Body.String(), step.want) || !json.Valid(w.Body.Bytes()) {
-			t.Errorf("%s %.60q: %d %s; want %d, %s", step.path, step.form.Encode(), w.Code, w.Body, step.status, step.want)
+			t.Errorf("POST %s %.60q = %d %s; want %d and JSON containing %s", step.path, step.form.Encode(), w.Code, w.Body, step.status, step.want)
 		}
 	}
 	s.endAll("")
@@ -340,11 +340,11 @@ func TestActions(t *testing.T) {
 	}
 	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "until", "1h", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login: from mode shadow to enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
-		t.Errorf("a browser: %d %s", w.Code, w.Body)
+		t.Errorf("POST /mode from a browser = %d %s, want 200 and a change from shadow to enforce", w.Code, w.Body)
 	}
 	w = s.ask(http.MethodPost, "/peek", form("rule", "login", "key", "carol"), "Accept", "text/html")
 	if !strings.Contains(w.Body.String(), "No usage") {
-		t.Errorf("a browser: %s", w.Body)
+		t.Errorf("POST /peek from a browser = %s, want a page that says No usage", w.Body)
 	}
 }
 
@@ -363,7 +363,7 @@ func TestModeChangesAtOnce(t *testing.T) {
 				decision, err := s.node.Take(context.Background(), rule, "alice", 1)
 				if mustPass {
 					if err != nil || !decision.Allowed {
-						t.Errorf("%+v, %v", decision, err)
+						t.Errorf("Take(alice) with the rule off = %+v, %v; want allowed", decision, err)
 						return
 					}
 					passed.Add(1)
@@ -374,7 +374,7 @@ func TestModeChangesAtOnce(t *testing.T) {
 	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "off", "until", "1h"))
 	isOff.Store(true)
 	if w.Code != http.StatusOK {
-		t.Error(w.Code, w.Body)
+		t.Errorf("POST /mode = %d %s, want 200", w.Code, w.Body)
 	}
 	wg.Wait()
 }
@@ -382,7 +382,7 @@ func TestModeChangesAtOnce(t *testing.T) {
 func TestNewNamesEverythingThatIsMissing(t *testing.T) {
 	_, err := admin.New(nil, admin.Options{})
 	if err == nil || !strings.Contains(err.Error(), "node is nil") || !strings.Contains(err.Error(), "Options.Authorize") {
-		t.Error(err)
+		t.Errorf("New(nil, Options{}) = %v, want an error that names the node and Options.Authorize", err)
 	}
 	s := newServer(t)
 	h, err := admin.New(s.node, admin.Options{Authorize: func(*http.Request) bool { return true }})
@@ -392,7 +392,7 @@ func TestNewNamesEverythingThatIsMissing(t *testing.T) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/rules", nil))
 	if w.Body.String() != "[]\n" {
-		t.Errorf("without rules: %s", w.Body)
+		t.Errorf("GET /rules without rules = %s, want []", w.Body)
 	}
 }
 
@@ -408,10 +408,10 @@ func TestChangesKeepThePriority(t *testing.T) {
 	}
 	for text, want := range map[string]int{"20/hour": http.StatusOK, "20/hour; low priority 10%": http.StatusBadRequest} {
 		if w := s.ask(http.MethodPost, "/limit", url.Values{"rule": {"login"}, "limit": {text}, "until": {"1h"}}); w.Code != want {
-			t.Errorf("%s: %d %s", text, w.Code, w.Body)
+			t.Errorf("POST /limit %q = %d %s, want %d", text, w.Code, w.Body, want)
 		}
 	}
 	if n, l := s.node.InForce(normal, "").Text(), s.node.InForce(low, "").Text(); n != "20 per 1 hour; 100 per 1 day" || l != "20 per 1 hour; 100 per 1 day; low priority 50%" {
-		t.Errorf("in force: %s, and %s", n, l)
+		t.Errorf("InForce(normal) = %q, InForce(low) = %q; want 20 per hour in both, and the rest unchanged", n, l)
 	}
 }

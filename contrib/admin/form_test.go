@@ -15,7 +15,7 @@ func TestMisplacedKeyChangesNothing(t *testing.T) {
 	twice.Add("key", "globex")
 	s.want(s.ask("POST", "/block", twice), "send only one")
 	if all := s.node.Overrides(); len(all) > 0 {
-		t.Errorf("overrides: %v", all)
+		t.Errorf("Overrides() = %v, want none", all)
 	}
 }
 
@@ -28,7 +28,7 @@ func TestLongNoteIsRefusedBeforeTheQuestion(t *testing.T) {
 		s.want(s.browse(path, f), "note: has 202 bytes")
 		f.Set("note", strings.Repeat("ü", 100))
 		if w := s.ask("POST", path, f); w.Code != http.StatusOK {
-			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			t.Errorf("POST %s with a 200-byte note = %d %s, want 200", path, w.Code, w.Body)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestFirstLineInAnOverload(t *testing.T) {
 			cluster.Metrics{Ready: true, SchedulingDelay: tt.delay, ForgivenTokens: 1},
 		}
 		if h := healthOf(&s, false); h.Title != tt.want {
-			t.Errorf("%+v: %+v", tt, h)
+			t.Errorf("healthOf(%+v) = %+v, want title %q", tt, h, tt.want)
 		}
 	}
 }

@@ -83,7 +83,7 @@ func TestOtherLimitsStay(t *testing.T) {
 	})
 }
 
-// The question and the confirmation agree on each plan, also where the change has no effect.
+// The confirmation prompt and the result agree on each plan, even where the change has no effect.
 func TestEffectsOnEachPlan(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@gold", "count:9000 per 1 second burst 20000", "8000", "until", "1h")),
@@ -201,7 +201,7 @@ func TestPlansHaveTheirOwnCounters(t *testing.T) {
 	})
 }
 
-// A top key can be looked up and changed, also if a function chose its rule.
+// A top key can be looked up and changed, even if a function chose its rule.
 func TestTopKeyUnderAnUnknownRule(t *testing.T) {
 	withPlans(t, func(s *server) {
 		tenant := bucket.MustRule("tenant", "100/second; 10/day calendar")
@@ -266,10 +266,10 @@ func TestConfirmationCountsOnce(t *testing.T) {
 		return s.browse("/give", form("rule", "login", "key", "alice", "tokens", "1", "confirmed", id)).Code
 	}
 	if first, again := confirm("one"), confirm("one"); first != 200 || again != 400 || !s.take("alice").Allowed || s.take("alice").Allowed {
-		t.Errorf("the statuses are %d and %d", first, again)
+		t.Errorf("confirming twice = %d, %d; want 200, 400 and exactly one token refunded", first, again)
 	}
 	if status := confirm("another"); status != 200 {
-		t.Errorf("another confirmation gets %d", status)
+		t.Errorf("confirm(another) = %d, want 200", status)
 	}
 	s.wantNot(s.ask("GET", "/", nil), "confirmations")
 }

@@ -31,7 +31,7 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 		r.Header.Set(tt.header, tt.value)
 		api.ServeHTTP(w, r)
 		if w.Code != http.StatusTooManyRequests {
-			t.Errorf("%s is blocked, but gets %d", tt.value, w.Code)
+			t.Errorf("status for blocked client %s = %d, want 429", tt.value, w.Code)
 		}
 	}
 	s.want(s.ask("POST", "/peek", form("key", "2001:db8::8")), "the key is blocked")
@@ -63,7 +63,7 @@ func TestEmptyKey(t *testing.T) {
 	s.want(s.ask("POST", "/reset", form("rule", "login", "exact", "", "key", "alice")), "no usage")
 	s.want(s.ask("POST", "/reset", empty), "all its tokens")
 	if !s.take("").Allowed {
-		t.Error("still denied")
+		t.Error("the empty key is denied after POST /reset, want allowed")
 	}
 }
 
@@ -78,7 +78,7 @@ func TestKeyWithSpaces(t *testing.T) {
 	s.want(s.ask("POST", "/peek", form("field:key", " sp ", "rule", "login")), "is used up")
 	s.want(s.ask("POST", "/reset", form("key", " sp ", "rule", "login")), "all its tokens")
 	if !s.take(" sp ").Allowed {
-		t.Error("still denied")
+		t.Error("the key with spaces is denied after POST /reset, want allowed")
 	}
 }
 

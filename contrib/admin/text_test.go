@@ -16,7 +16,7 @@ func TestLimitText(t *testing.T) {
 		"2 concurrent":                                    "2 concurrent",
 	} {
 		if got := limitText(bucket.MustRule("api", text).Limits()[0]); got != want {
-			t.Errorf("%s: got %q, want %q", text, got, want)
+			t.Errorf("formatLimit(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func TestGuessableCredentialsAreRefused(t *testing.T) {
 	} {
 		err := credential.New(text).Check()
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), text) {
-			t.Errorf("%q: got %v, want %s", text, err, want)
+			t.Errorf("New(%q).Check() = %v, want an error containing %q but not the secret", text, err, want)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestRandomCredentialsAreAccepted(t *testing.T) {
 		_, _ = random.Read(b)
 		for _, text := range []string{hex.EncodeToString(b), hex.EncodeToString(b[:16]), base64.StdEncoding.EncodeToString(b) + "\n"} {
 			if err := credential.New(text).Check(); err != nil {
-				t.Errorf("%q: %v", text, err)
+				t.Errorf("New(%q).Check() = %v, want nil", text, err)
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func TestMatches(t *testing.T) {
 		want          bool
 	}{{"open", "open", true}, {"open\n", "open", true}, {"open", "ope", false}, {"open", "", false}, {"", "", false}, {" ", "", false}} {
 		if got := credential.New(tt.secret).Matches(tt.given); got != tt.want {
-			t.Errorf("%+v: %t", tt, got)
+			t.Errorf("New(%q).Matches(%q) = %t, want %t", tt.secret, tt.given, got, tt.want)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestEnvoyRequestsAreBounded(t *testing.T) {
 		err := conn.Invoke(t.Context(), method, raw, &rls.RateLimitResponse{})
 		runtime.ReadMemStats(&after)
 		if allocated := after.TotalAlloc - before.TotalAlloc; status.Code(err) != tt.want || allocated > 16<<20 {
-			t.Errorf("%s: %v, with %d MiB", name, err, allocated>>20)
+			t.Errorf("%s: Invoke() = %v and allocated %d MiB, want %v and at most 16 MiB", name, err, allocated>>20, tt.want)
 		}
 	}
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "a", strings.Repeat("x", 17<<10))
@@ -79,11 +79,11 @@ func TestEnvoyCallsAreBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		if err := ask(); status.Code(err) != codes.ResourceExhausted {
-			t.Errorf("at the bound: %v", err)
+			t.Errorf("ask() at the bound on calls = %v, want ResourceExhausted", err)
 		}
 		began := time.Now()
 		if err := last.RecvMsg(&rls.RateLimitResponse{}); status.Code(err) != codes.DeadlineExceeded || time.Since(began) != 15*time.Second {
-			t.Errorf("a slow call: %v after %v", err, time.Since(began))
+			t.Errorf("RecvMsg() on a slow call = %v after %v, want DeadlineExceeded after 15s", err, time.Since(began))
 		}
 		synctest.Wait()
 		ok(t, ask())
@@ -95,14 +95,15 @@ func TestSilentEnvoyConnectionsEnd(t *testing.T) {
 		listener, began := listen(t, service(t, newNode(t), config(t, simple), envoyrls.Options{})), time.Now()
 		silent, err := listener.Dial()
 		ok(t, err)
-		if _, _ = io.Copy(io.Discard, silent); time.Since(began) != 10*time.Second {
-			t.Errorf("without a handshake: %v", time.Since(began))
+		_, _ = io.Copy(io.Discard, silent)
+		if time.Since(began) != 10*time.Second {
+			t.Errorf("a connection without a handshake was closed after %v, want 10s", time.Since(began))
 		}
 		idle := dial(t, listener)
 		ok(t, idle.Invoke(t.Context(), method, request("d", "a=1"), &rls.RateLimitResponse{}))
 		time.Sleep(6 * time.Minute)
 		if idle.GetState() == connectivity.Ready {
-			t.Error("an idle connection stays")
+			t.Error("the connection is still ready after 6 idle minutes, want closed")
 		}
 	})
 }
@@ -124,7 +125,7 @@ func TestPendingDescriptorsAreBounded(t *testing.T) {
 			ok(t, ask())
 		}
 		if err := ask(); status.Code(err) != codes.ResourceExhausted {
-			t.Errorf("at the bound: %v", err)
+			t.Errorf("ask() at the bound on descriptors = %v, want ResourceExhausted", err)
 		}
 		time.Sleep(time.Second)
 		ok(t, ask())

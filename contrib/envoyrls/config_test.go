@@ -62,11 +62,11 @@ func TestFaults(t *testing.T) {
 	} {
 		_, err := envoyrls.ParseConfig("c", []byte(c.text))
 		if err == nil || !strings.HasPrefix(err.Error(), c.want) && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%.80q:\n got %v\nwant %s", c.text, err, c.want)
+			t.Errorf("ParseConfig(%.80q):\n got %v\nwant %s", c.text, err, c.want)
 			continue
 		}
 		if _, ok := errors.AsType[*rules.Error](err); !ok {
-			t.Errorf("%.80q: %T", c.text, err)
+			t.Errorf("ParseConfig(%.80q) returned a %T, want it to wrap a *rules.Error", c.text, err)
 		}
 	}
 }
@@ -107,11 +107,11 @@ func TestFilesThatTheReferenceLoads(t *testing.T) {
 	} {
 		loaded, err := envoyrls.ParseConfig("c", []byte(c.text))
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: ParseConfig() = %v, want nil", name, err)
 			continue
 		}
 		if m, _ := loaded.Find("d", request("d", "a=b").Descriptors[0].Entries); m.Rule == nil || m.Rule.Capacity() != c.count || m.Rule.Mode() != bucket.Enforce {
-			t.Errorf("%s: the rule is %v", name, m.Rule)
+			t.Errorf("%s: Find(a=b).Rule = %v, want an enforced rule with capacity %d", name, m.Rule, c.count)
 		}
 		warnings := errors.Join(loaded.Warnings()...)
 		if (warnings == nil) != (c.warning == "") || !strings.Contains(fmt.Sprint(warnings), c.warning) {
@@ -125,7 +125,7 @@ func TestManyFaults(t *testing.T) {
 	text := "domain: d\ndescriptors:\n" + strings.Repeat("  - value: a\n", 120)
 	_, err := envoyrls.ParseConfig("c", []byte(text))
 	if lines := strings.Split(err.Error(), "\n"); len(lines) != 101 || lines[100] != "and 20 more" || !strings.HasPrefix(lines[99], "c:102:5: ") {
-		t.Errorf("%d lines: %v", len(lines), err)
+		t.Errorf("ParseConfig() returned %d lines, want 100 errors up to c:102:5 and a line for 20 more: %v", len(lines), err)
 	}
 }
 
@@ -140,7 +140,7 @@ descriptors:
   - {key: b, rate_limit: *fair, metadata: *m}
 `)
 	if got, want := ruleTexts(c), "d/a: 5 per 1 minute fixed aligned\nd/b: 5 per 1 minute fixed aligned\n"; got != want {
-		t.Errorf("got %s", got)
+		t.Errorf("rules = %q, want %q", got, want)
 	}
 	var bomb strings.Builder
 	bomb.WriteString("domain: d\ndescriptors:\n  - key: a\n    descriptors: &a0 [{key: k}]\n")
@@ -153,7 +153,7 @@ descriptors:
 	}
 	_, err := envoyrls.ParseConfig("c", []byte(bomb.String()))
 	if err == nil || !strings.Contains(err.Error(), "excessive aliasing") {
-		t.Errorf("%v", err)
+		t.Errorf("ParseConfig(alias bomb) = %v, want an error about excessive aliasing", err)
 	}
 }
 
@@ -178,12 +178,12 @@ descriptors:
 `, bucket.WithFailurePolicy(bucket.Allow))
 	lines := strings.Split(ruleTexts(c), "\n")
 	if want := `"my%2Fedge/a%3Db=50%25%2F*": 5 per 1 second fixed aligned; policy allow; mode shadow`; len(lines) != 4 || lines[0] != want {
-		t.Fatalf("got %q\nwant %q", lines, want)
+		t.Fatalf("rules = %q, want three, beginning with %q", lines, want)
 	}
 	seen := map[string]bool{}
 	for rule := range c.All() {
 		if len(rule.Name()) > 256 || seen[rule.Name()] {
-			t.Errorf("the name %q", rule.Name())
+			t.Errorf("Name() = %q, want a unique name of at most 256 bytes", rule.Name())
 		}
 		seen[rule.Name()] = true
 	}
@@ -192,7 +192,7 @@ descriptors:
 func TestInvalidOption(t *testing.T) {
 	_, err := envoyrls.ParseConfig("c", []byte(simple), bucket.WithFailurePolicy(9))
 	if err == nil || !strings.Contains(err.Error(), "c:1:48: bucket: rule \"d/a\": unknown failure policy 9") {
-		t.Error(err)
+		t.Errorf("ParseConfig() = %v, want an error about failure policy 9 at c:1:48", err)
 	}
 }
 
@@ -200,7 +200,7 @@ func TestConfigFilesAreBounded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.yaml")
 	ok(t, os.WriteFile(path, make([]byte, 16<<20+1), 0o600))
 	if _, err := envoyrls.LoadConfig(path); err == nil || !strings.Contains(err.Error(), "is over 16 MiB") {
-		t.Error(err)
+		t.Errorf("LoadConfig(large file) = %v, want an error that it is over 16 MiB", err)
 	}
 }
 
@@ -211,10 +211,10 @@ func TestLoadConfig(t *testing.T) {
 		ok(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	if _, err := envoyrls.LoadConfig(dir + "/*.yaml"); err == nil || !strings.Contains(err.Error(), "no file matches") {
-		t.Error(err)
+		t.Errorf("LoadConfig(*.yaml) = %v, want an error that no file matches", err)
 	}
 	if _, err := envoyrls.LoadConfig("["); !errors.Is(err, filepath.ErrBadPattern) {
-		t.Error(err)
+		t.Errorf("LoadConfig([) = %v, want ErrBadPattern", err)
 	}
 	const limit = "rate_limit: {unit: day, requests_per_unit: 1}"
 	write("b.yaml", "{domain: d, descriptors: [{key: b, "+limit+"}]}")
@@ -224,7 +224,7 @@ func TestLoadConfig(t *testing.T) {
 	c, err := envoyrls.LoadConfig(dir + "/*.yaml")
 	ok(t, err)
 	if got := ruleTexts(c); got != "d/a: 1 per 1 day fixed aligned\nd/b: 1 per 1 day fixed aligned\n" {
-		t.Error(got)
+		t.Errorf("LoadConfig() has rules %q, want d/a and d/b, each 1 per day", got)
 	}
 	write("c.yaml", "{domain: d, descriptors: [{key: a}, {}]}")
 	_, err = envoyrls.LoadConfig(dir + "/*.yaml")
@@ -232,7 +232,7 @@ func TestLoadConfig(t *testing.T) {
 		`c.yaml:1:27: duplicate key "a" with the value "", first defined at ` + filepath.Join(dir, "a.yaml") + ":1", "c.yaml:1:37: ",
 	} {
 		if !strings.Contains(err.Error(), says) {
-			t.Errorf("%v\nlacks %s", err, says)
+			t.Errorf("LoadConfig() = %v, want an error containing %q", err, says)
 		}
 	}
 }
@@ -251,14 +251,14 @@ func FuzzParseConfig(f *testing.F) {
 		c, err := envoyrls.ParseConfig("f", text)
 		if err != nil {
 			if n := len(err.Error()); n > 100*2000 {
-				t.Errorf("%d bytes of error", n)
+				t.Errorf("ParseConfig() returned an error of %d bytes, want at most 200000", n)
 			}
 			return
 		}
 		seen := map[string]bool{}
 		for rule := range c.All() {
 			if seen[rule.Name()] {
-				t.Errorf("two rules %q", rule.Name())
+				t.Errorf("All() yields two rules named %q, want unique names", rule.Name())
 			}
 			seen[rule.Name()] = true
 		}
@@ -266,7 +266,7 @@ func FuzzParseConfig(f *testing.F) {
 		r.Descriptors[0].Entries = append(request("d", "x=y").Descriptors[0].Entries, r.Descriptors[0].Entries...)
 		r.Descriptors[0].Entries[0].Key, r.Descriptors[0].Entries[0].Value = key, value
 		if m, known := c.Find("d", r.Descriptors[0].Entries); m.Rule != nil && (!known || !seen[m.Rule.Name()] || m.Unlimited) {
-			t.Errorf("%q %q: %+v, %v", key, value, m, known)
+			t.Errorf("Find(%q=%q) = %+v, %v; want no rule, or one of All() in a known domain and not Unlimited", key, value, m, known)
 		}
 	})
 }

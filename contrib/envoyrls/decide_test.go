@@ -288,7 +288,7 @@ func TestSharedRule(t *testing.T) {
 		expect(t, s, request("edge", "user=alice"), "OK: OK 1")
 		for rule := range c.All() {
 			if d, err := node.Take(t.Context(), rule, "alice", 1); err != nil || d.Remaining != 0 {
-				t.Errorf("%+v, %v", d, err)
+				t.Errorf("Take(alice) = %+v, %v; want 0 remaining", d, err)
 			}
 		}
 		// After a change to a rules file, and after a change of the numbers, the usage stays.

@@ -72,7 +72,7 @@ func TestCodesAfterErrors(t *testing.T) {
 		s := service(t, l, config(t, simple), envoyrls.Options{})
 		_, err := s.ShouldRateLimit(t.Context(), request("d", "a=1, a=bad"))
 		if status.Code(err) != c.code || !strings.Contains(err.Error(), c.err.Error()) {
-			t.Errorf("%v: %v", c.err, err)
+			t.Errorf("ShouldRateLimit() with limiter error %q = %v, want that error with code %v", c.err, err, c.code)
 		}
 		expect(t, s, request("d", "a=1"), "OK: OK 1")
 		expect(t, s, request("d", "a=1"), "OK: OK 0")
@@ -89,7 +89,7 @@ func TestFailedRefund(t *testing.T) {
 	}
 	expect(t, s, request("d", "a=1, a=2"), "OVER_LIMIT: OVER_LIMIT 0, OK 3")
 	if l.refunds != 1 {
-		t.Errorf("%d refunds", l.refunds)
+		t.Errorf("the limiter got %d refunds, want 1", l.refunds)
 	}
 	expect(t, s, request("d", "a=2"), "OK: OK 2")
 }
@@ -111,7 +111,7 @@ func TestDenialDoesNotWaitForARefund(t *testing.T) {
 		r := request("d", "a=1, a=2")
 		r.Descriptors[0].HitsAddend = wrapperspb.UInt64(4)
 		if got := text(s.ShouldRateLimit(ctx, r)); got != "OVER_LIMIT: OVER_LIMIT 0, OK 3" || ctx.Err() != nil {
-			t.Errorf("%s, %v", got, ctx.Err())
+			t.Errorf("ShouldRateLimit() = %s with context error %v, want OVER_LIMIT: OVER_LIMIT 0, OK 3 before the context ends", got, ctx.Err())
 		}
 		time.Sleep(time.Second)
 	})
@@ -122,7 +122,7 @@ func TestMalformedRequests(t *testing.T) {
 	for r, says := range map[*rls.RateLimitRequest]string{nil: "no domain", request("", "a=1"): "no domain", {Domain: "d"}: "no descriptors"} {
 		_, err := s.ShouldRateLimit(t.Context(), r)
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v: %v, want %s", r, err, says)
+			t.Errorf("ShouldRateLimit(%v) = %v, want InvalidArgument with %q", r, err, says)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestNewErrors(t *testing.T) {
 	_, err := envoyrls.New(nil, nil, envoyrls.Options{Override: []bucket.RuleOption{bucket.WithFailurePolicy(9)}})
 	for _, says := range []string{"envoyrls: limiter is nil", "source is nil", "invalid Override: ", "failure policy 9"} {
 		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v, want %s", err, says)
+			t.Errorf("New() = %v, want an error containing %q", err, says)
 		}
 	}
 }

@@ -81,7 +81,7 @@ func ruleSource(t *testing.T, text string) envoyrls.Source {
 func expect(t *testing.T, s *envoyrls.Service, r *rls.RateLimitRequest, want string) {
 	t.Helper()
 	if got := text(s.ShouldRateLimit(t.Context(), r)); got != want {
-		t.Errorf("%s %v:\n got %s\nwant %s", r.Domain, r.Descriptors, got, want)
+		t.Errorf("ShouldRateLimit(%s, %v):\n got %s\nwant %s", r.Domain, r.Descriptors, got, want)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestEnvoyConfigOfTheReadme(t *testing.T) {
 	}
 	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
 		if err := yaml.Unmarshal(block[1], &config); err != nil {
-			t.Fatalf("%v in\n%s", err, block[1])
+			t.Fatalf("yaml.Unmarshal() = %v, want nil for\n%s", err, block[1])
 		}
 	}
 	if len(config.Clusters) == 0 || len(config.Filters) == 0 {
@@ -60,7 +60,7 @@ func parseAsEnvoy(t *testing.T, value any, m envoyMessage) {
 		t.Fatal(err)
 	}
 	if err := protojson.Unmarshal(text, m); err != nil {
-		t.Fatalf("%v in %s", err, text)
+		t.Fatalf("protojson.Unmarshal(%s) = %v, want nil", text, err)
 	}
 	if err := m.ValidateAll(); err != nil {
 		t.Error(err)

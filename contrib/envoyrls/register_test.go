@@ -80,7 +80,7 @@ func TestNoDescriptorTurnsADenialIntoAnError(t *testing.T) {
 			c.change(r.Descriptors[0])
 		}
 		if got := ask(r); !strings.HasPrefix(got, "OVER_LIMIT:") {
-			t.Errorf("%s: %.200s", name, got)
+			t.Errorf("%s: ask() = %.200s, want OVER_LIMIT", name, got)
 		}
 	}
 }
@@ -95,6 +95,6 @@ func TestValuesAreBytes(t *testing.T) {
 	ask := serve(t, service(t, newNode(t), ruleSource(t, "rules: {d/user: 1/day}"), envoyrls.Options{}), grpc.UnaryInterceptor(watch))
 	got := []string{ask(request("d", "user=¿?")), ask(request("d", "user=\uFFFD")), ask(request("d", "user=¿?"))}
 	if !slices.Equal(got, []string{"OK: OK 0", "OK: OK 0", denied}) || seen[0] != "\xff\xfe\xc0" {
-		t.Errorf("%q for %q", got, seen)
+		t.Errorf("responses = %q for values %q, want OK, OK and a denial, with the invalid UTF-8 intact", got, seen)
 	}
 }

@@ -42,7 +42,7 @@ func replicas(t *testing.T, n int, source envoyrls.Source) []*replica {
 	for _, r := range all {
 		for wait := 0; len(r.Status().Members) < n || !r.Ready(); wait++ {
 			if wait > 10_000 {
-				t.Fatalf("%s sees %v", r.Status().Name, r.Status().Members)
+				t.Fatalf("%s sees members %v, want it ready with %d members", r.Status().Name, r.Status().Members, n)
 			}
 			time.Sleep(time.Millisecond)
 		}
@@ -115,7 +115,7 @@ func TestLimitsOverReplicas(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {
-					t.Errorf("%s: %v", descriptors, err)
+					t.Errorf("ask(%s) failed: %v", descriptors, err)
 				} else if answer[:3] == "OK:" {
 					passed[descriptors]++
 				}
@@ -123,7 +123,7 @@ func TestLimitsOverReplicas(t *testing.T) {
 		}
 		calls.Wait()
 		if passed["remote_address=a"] != 10 || passed["remote_address=b"] != 10 || passed["tenant=x, remote_address=c"] > 10 {
-			t.Errorf("passed: %v", passed)
+			t.Errorf("requests passed = %v, want 10 each for a and b, and at most 10 for c", passed)
 		}
 		// A request that one limit denies is not charged to the other limit. After a refund, cached
 		// denials may last for 0.5 s.
@@ -136,10 +136,10 @@ func TestLimitsOverReplicas(t *testing.T) {
 			}
 		}
 		if got := passed["tenant=x, remote_address=c"]; got != 10 {
-			t.Errorf("%d of c passed", got)
+			t.Errorf("%d requests of c passed, want 10", got)
 		}
 		if answer, err := all[0].ask(t, "tenant=x"); answer != "OK: OK 14" {
-			t.Errorf("tenant x after 11 allowed requests: %s, %v", answer, err)
+			t.Errorf("ask(tenant=x) after 11 allowed requests = %s, %v; want OK: OK 14", answer, err)
 		}
 	})
 }
@@ -150,7 +150,7 @@ func TestCrashOfAReplica(t *testing.T) {
 		all := replicas(t, 3, config(t, fleetConfig))
 		for i := range 60 { // six addresses use up their limits
 			if answer, err := all[i%3].ask(t, fmt.Sprint("remote_address=", i%6)); answer[:3] != "OK:" {
-				t.Fatalf("%s, %v", answer, err)
+				t.Fatalf("request %d: ask() = %s, %v; want OK", i, answer, err)
 			}
 		}
 		time.Sleep(200 * time.Millisecond) // until the standbys have their copies
@@ -161,7 +161,7 @@ func TestCrashOfAReplica(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			answer, err := all[i%2].ask(t, fmt.Sprint("remote_address=", i%6))
 			if err != nil {
-				t.Errorf("after %d: %v", i, err)
+				t.Errorf("request %d: ask() failed: %v", i, err)
 			}
 			if answer[:3] == "OK:" {
 				passed++
@@ -178,12 +178,12 @@ func TestErrorsOverGRPC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := replicas(t, 1, config(t, fleetConfig))[0]
 		if _, err := r.client.ShouldRateLimit(t.Context(), request("", "a=1")); status.Code(err) != codes.InvalidArgument {
-			t.Error(err)
+			t.Errorf("ShouldRateLimit(no domain) = %v, want InvalidArgument", err)
 		}
 		ok(t, r.Close())
 		for _, descriptors := range []string{"remote_address=a", "nothing=limits"} { // the failure policy decides
 			if answer, err := r.ask(t, descriptors); !strings.HasPrefix(answer, "OK: OK") {
-				t.Errorf("%s: %s, %v", descriptors, answer, err)
+				t.Errorf("ask(%s) after Close = %s, %v; want OK", descriptors, answer, err)
 			}
 		}
 	})

@@ -37,7 +37,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		ok(t, err)
 		if _, err := proto.Marshal(response); err != nil || len(response.Statuses) != len(r.Descriptors) || node.Metrics().Panics > 0 {
-			t.Errorf("%v: %v, %v", r, response, err)
+			t.Errorf("ShouldRateLimit(%v) = %v (Marshal error %v), want a valid response with a status per descriptor, and no panic", r, response, err)
 		}
 	})
 }

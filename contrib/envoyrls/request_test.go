@@ -34,7 +34,7 @@ descriptors:
 	for _, descriptors := range []string{strings.Repeat("other=1,", 600) + "none=1", "free=1, quota=1", "path=/a/x/c/y"} {
 		response, err := s.ShouldRateLimit(t.Context(), request("edge", descriptors))
 		if response.GetOverallCode() != rls.RateLimitResponse_OVER_LIMIT {
-			t.Errorf("%.30s: %v, %v", descriptors, response.GetOverallCode(), err)
+			t.Errorf("ShouldRateLimit(%.30s) = %v, %v; want OVER_LIMIT", descriptors, response.GetOverallCode(), err)
 		}
 	}
 	response, err := s.ShouldRateLimit(t.Context(), request("edge", strings.Repeat("other=1,", 600)+"plenty=1"))
@@ -87,7 +87,7 @@ func TestDescriptorThatIsCutShort(t *testing.T) {
 	for _, message := range []string{"\x12\x02\x0a\x05", "\x12\x04\x0a\x02\x12\x05"} { // in an entry, and in a value
 		read := func(m any) error { return proto.Unmarshal([]byte("\x0a\x04edge"+message), m.(proto.Message)) }
 		if _, err := r.handle(s, t.Context(), read, nil); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%q: %v", message, err)
+			t.Errorf("handle(%q) = %v, want InvalidArgument", message, err)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func checkResponse(t *testing.T, s *envoyrls.Service, ask, want string) {
 	got, err := s.ShouldRateLimit(t.Context(), &r)
 	ok(t, err)
 	if !proto.Equal(got, &w) {
-		t.Errorf("%s\n got %s\nwant %s", ask, protojson.Format(got), protojson.Format(&w))
+		t.Errorf("ShouldRateLimit(%s):\n got %s\nwant %s", ask, protojson.Format(got), protojson.Format(&w))
 	}
 }
 
@@ -124,7 +124,7 @@ func TestHeaders(t *testing.T) {
 					fields = append(fields, h.Key+": "+h.Value)
 				}
 				if got := strings.Join(fields, ", "); got != step[1] {
-					t.Errorf("%s:\n got %s\nwant %s", step[0], got, step[1])
+					t.Errorf("headers for %s:\n got %s\nwant %s", step[0], got, step[1])
 				}
 			}
 		})
@@ -158,14 +158,14 @@ descriptors:
 			w := proto.CloneOf(response.DynamicMetadata)
 			ok(t, protojson.Unmarshal([]byte(want), w))
 			if !proto.Equal(response.DynamicMetadata, w) {
-				t.Errorf("got %s\nwant %s", protojson.Format(response.DynamicMetadata), want)
+				t.Errorf("DynamicMetadata = %s\nwant %s", protojson.Format(response.DynamicMetadata), want)
 			}
 		}
 		plain := service(t, newNode(t), config(t, simple), envoyrls.Options{Metadata: true})
 		response, err := plain.ShouldRateLimit(t.Context(), request("d", "a=1"))
 		ok(t, err)
 		if m := response.DynamicMetadata.Fields; len(m) != 2 {
-			t.Errorf("metadata of a simple request: %v", m)
+			t.Errorf("DynamicMetadata of a simple request = %v, want 2 fields", m)
 		}
 	})
 }

@@ -99,11 +99,11 @@ func TestUnmatchedDescriptors(t *testing.T) {
 	expect(t, s, request("edge", "user=ann shoal_plan=secret"), "OK: OK 8")
 	expect(t, s, request("edge", "usr=ann shoal_plan=gold"), noRule)
 	if got := s.Unmatched(); got != (envoyrls.Unmatched{Domain: 3, Descriptor: 7}) {
-		t.Errorf("%+v", got)
+		t.Errorf("Unmatched() = %+v, want {Domain:3 Descriptor:7}", got)
 	}
 	for text, want := range map[string]int{"rule=egde/...": 1, "rule=edge/path\n": 1, "rule=edge/usr": 1, "can never match": 1, "secret": 0, "unknown plan": 1, "\n": 5} {
 		if got := strings.Count(log.String(), text); got != want {
-			t.Errorf("the log has %q %d times:\n%s", text, got, &log)
+			t.Errorf("the log has %q %d times, want %d:\n%s", text, got, want, &log)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func TestCheck(t *testing.T) {
 	} {
 		problems := envoyrls.Check(parse(t, fmt.Sprintf("rules: {edge/path=%%2Fgood: 1/day, %q: 1/day}", name)))
 		if got := fmt.Sprint(problems[name]); !strings.Contains(got, want) || len(problems) > 1 {
-			t.Errorf("%s: %v, want %s", name, problems, want)
+			t.Errorf("Check(%s) = %v, want only %s", name, problems, want)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestQueuesAndConcurrencyLimits(t *testing.T) {
 		}
 		expect(t, s, request("d", "slots=a, none=a"), "OVER_LIMIT: OK, OVER_LIMIT 0")
 		if _, err := s.ShouldRateLimit(t.Context(), request("d", "slots=a")); status.Code(err) != codes.FailedPrecondition {
-			t.Error(err)
+			t.Errorf("ShouldRateLimit(slots=a) = %v, want FailedPrecondition", err)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestWhenHitsArise(t *testing.T) {
 	})
 }
 
-// silentOwner is a node on which TakeAll, and a look at the key "silent", wait for a second.
+// silentOwner is a node on which TakeAll, and a peek at the key "silent", wait for a second.
 type silentOwner struct{ *cluster.Node }
 
 func (n silentOwner) TakeAll(ctx context.Context, charges []bucket.Charge) (bucket.Decisions, error) {
@@ -198,10 +198,10 @@ func TestSilentOwnerHidesNoDenial(t *testing.T) {
 		}
 		expect(t, s, request("d", "a=1"), "OK: OK 0")
 		if got := text(ask("b=silent, a=1")); got != "OVER_LIMIT: OK, OVER_LIMIT 0" {
-			t.Error(got)
+			t.Errorf("ask(b=silent, a=1) = %s, want OVER_LIMIT: OK, OVER_LIMIT 0", got)
 		}
 		if _, err := ask("b=silent, a=2"); status.Code(err) != codes.DeadlineExceeded {
-			t.Error(err)
+			t.Errorf("ask(b=silent, a=2) = %v, want DeadlineExceeded", err)
 		}
 		time.Sleep(2 * time.Second) // both are admitted late, but only the second has passed
 		expect(t, s, request("d", "b=silent"), "OK: OK 7")
@@ -216,7 +216,7 @@ func TestResetUnderALimitOfZero(t *testing.T) {
 			response, err := s.ShouldRateLimit(t.Context(), request("d", descriptor))
 			ok(t, err)
 			if got := response.Statuses[0].DurationUntilReset.Seconds; got != want || len(response.ResponseHeadersToAdd) > 0 {
-				t.Errorf("%s: %v, want %d s", descriptor, response, want)
+				t.Errorf("ShouldRateLimit(%s) = %v, want a reset in %d s and no headers", descriptor, response, want)
 			}
 		}
 	})
@@ -239,7 +239,7 @@ func TestHealth(t *testing.T) {
 		check := func(name, want string) {
 			t.Helper()
 			if answer, err := r.Check(t.Context(), &health.HealthCheckRequest{Service: name}); fmt.Sprint(answer.GetStatus(), status.Code(err)) != want {
-				t.Errorf("%q: %v, %v, want %s", name, answer, err, want)
+				t.Errorf("Check(%q) = %v, %v; want %s", name, answer, err, want)
 			}
 		}
 		ok(t, node.WaitReady(t.Context()))

@@ -81,7 +81,7 @@ func TestTake(t *testing.T) {
 		w := s.post("/take", `{"rule": "api", "key": "a"}`)
 		s.expect(w, 429, `"allowed":false,"reason":"limit","limit":"2 per 1 minute fixed","remaining":0,"retry_after":59,`)
 		if got := w.Header().Get("Retry-After"); got != "59" {
-			t.Errorf("Retry-After: %s", got)
+			t.Errorf("Retry-After = %q, want 59", got)
 		}
 		s.expect(s.post("/take", `{"rule": "api", "key": "b", "cost": 3}`), 429, `"retry_after":null`)
 		s.expect(s.post("/take", `{"rule": "queue", "key": "a"}`), 200, `"delay":0,`)
@@ -96,7 +96,7 @@ func TestTake(t *testing.T) {
 func TestRulesWithPlans(t *testing.T) {
 	free, gold := bucket.MustRule("api", "1/day"), bucket.MustRule("api@gold", "9/day")
 	if rule, _ := httpapi.Rules(free, gold)("api@gold"); rule != gold {
-		t.Errorf("got %v", rule)
+		t.Errorf("Rules(free, gold)(api@gold) = %v, want %v", rule, gold)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestSeveralCharges(t *testing.T) {
 		w := s.post("/take", body)
 		s.expect(w, 429, `{"allowed":false,"reason":"limit","limit":"2 per 1 minute fixed"`)
 		if got := w.Header().Get("RateLimit"); !strings.HasPrefix(got, `"2 per 1 minute fixed";r=0`) || strings.Contains(w.Body.String(), `"charged":1`) {
-			t.Errorf("%s %s", got, w.Body)
+			t.Errorf("POST /take = RateLimit %s, body %s; want 0 remaining of 2 per minute, and nothing charged", got, w.Body)
 		}
 		s.expect(s.post("/take", `{"charges": [{"rule": "api", "key": "b", "cost": 2}, {"rule": "api", "key": "b"}]}`), 429, "")
 		s.expect(s.post("/usage", `{"rule": "api", "key": "b"}`), 200, `"used":0`)
@@ -263,7 +263,7 @@ func TestClientCannotOpenTheDoor(t *testing.T) {
 			ask("", "Authorization", "Bearer of the client"),
 		} {
 			if w.Code != 429 || w.Header().Get("Retry-After") != "60" {
-				t.Errorf("%d %v", w.Code, w.Header())
+				t.Errorf("response = %d %v, want 429 with Retry-After 60", w.Code, w.Header())
 			}
 		}
 	})
@@ -278,7 +278,7 @@ func TestAuthInQueuesAndTrials(t *testing.T) {
 			s.expect(s.post("/auth/trial/header/X-User", ""), 204, "")
 		}
 		if took := time.Since(began); took != 2*time.Second {
-			t.Errorf("three turns took %v", took)
+			t.Errorf("three turns took %v, want 2s", took)
 		}
 		s.expect(s.post("/auth/closed", "", "X-Forwarded-For", "203.0.113.7"), 429, "")
 	})
@@ -405,7 +405,7 @@ func TestBadInput(t *testing.T) {
 			var problem struct{ Field, Detail string }
 			_ = json.Unmarshal(w.Body.Bytes(), &problem)
 			if w.Code != tt.status || problem.Field != tt.field || !strings.HasPrefix(problem.Detail, tt.field+": ") {
-				t.Errorf("%s %.60s %v: %d %s", tt.path, tt.body, tt.headers, w.Code, w.Body)
+				t.Errorf("response to %s %.60s %v = %d %s, want %d with a problem in field %q", tt.path, tt.body, tt.headers, w.Code, w.Body, tt.status, tt.field)
 			}
 		}
 		s.expect(s.post("/usage", good, "Shoal-Token", "", "Authorization", "Bearer "+token), 200, `"used":0`)
@@ -443,7 +443,7 @@ func TestInvalidOptions(t *testing.T) {
 		"Token is a placeholder": {Rule: s.rule, Token: credential.New("change-me-before-going-to-production")},
 	} {
 		if _, err := httpapi.New(s.node, o); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("New() = %v, want an error containing %q", err, want)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func collect(t *testing.T, reader *metric.ManualReader) string {
 			case metricdata.Gauge[float64]:
 				points = data.DataPoints
 			default:
-				t.Errorf("%s is %T", m.Name, data)
+				t.Errorf("%s is a %T, want a float64 Sum or Gauge", m.Name, data)
 			}
 			for _, p := range points {
 				fmt.Fprintf(&text, "%s{%s} %s %v\n", m.Name, p.Attributes.Encoded(attribute.DefaultEncoder()), m.Unit, p.Value)
@@ -83,7 +83,7 @@ func TestMetricsOfTwoNodes(t *testing.T) {
 		"shoal.forwarding.sum{shoal.replica=b} s 0",
 	} {
 		if !strings.Contains(got, want+"\n") {
-			t.Errorf("no %s in\n%s", want, got)
+			t.Errorf("the exported metrics lack %s:\n%s", want, got)
 		}
 	}
 	if strings.Contains(got, secretKey) {

@@ -33,7 +33,7 @@ func TestSpanOfARequest(t *testing.T) {
 	}
 	spans := recorder.Ended()
 	if len(spans) != 2 {
-		t.Fatalf("%d spans", len(spans))
+		t.Fatalf("recorded %d spans, want 2", len(spans))
 	}
 	for i, want := range []string{
 		"shoal.rule=api shoal.outcome=allowed shoal.degraded=false shoal.remaining=0",
@@ -59,23 +59,23 @@ func TestSpansOfOtherMethods(t *testing.T) {
 
 	ctx, span := tracer.Start(t.Context(), "all")
 	if ds, err := limiter.TakeAll(ctx, []bucket.Charge{{Rule: none, Key: "a", Tokens: 1}, {Rule: some, Key: "a", Tokens: 1}}); err != nil || ds[0].Allowed {
-		t.Errorf("%+v, %v", ds, err)
+		t.Errorf("TakeAll(none, some) = %+v, %v; want the first denied", ds, err)
 	}
 	span.End()
 	ctx, span = tracer.Start(t.Context(), "shadow")
 	if d, err := limiter.Take(ctx, some, "a", 10); err != nil || !d.WouldDeny {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("Take(some, 10) = %+v, %v; want WouldDeny", d, err)
 	}
 	span.End()
 	ctx, span = tracer.Start(t.Context(), "slot")
 	release, d, err := limiter.Acquire(ctx, slots, "a")
 	if err != nil || !d.Allowed {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("Acquire() = %+v, %v; want allowed", d, err)
 	}
 	release()
 	span.End()
 	if d, err := limiter.Take(t.Context(), none, "a", 1); err != nil || d.Allowed {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("Take(none) without a span = %+v, %v; want denied", d, err)
 	}
 	var got []string
 	for _, s := range recorder.Ended() {
@@ -86,7 +86,7 @@ func TestSpansOfOtherMethods(t *testing.T) {
 		got = append(got, s.Name()+" "+words["shoal.rule"]+" "+words["shoal.outcome"])
 	}
 	if want := "[all none denied shadow some would_deny slot slots allowed]"; fmt.Sprint(got) != want {
-		t.Errorf("got %v, want %s", got, want)
+		t.Errorf("spans = %v, want %s", got, want)
 	}
 }
 

@@ -31,7 +31,7 @@ func scrape(t *testing.T, r *prometheus.Registry) string {
 	promhttp.HandlerFor(r, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	body, err := io.ReadAll(w.Body)
 	if err != nil || w.Code != http.StatusOK {
-		t.Fatalf("%d, %v: %s", w.Code, err, body)
+		t.Fatalf("GET /metrics = %d, %v; want 200; body: %s", w.Code, err, body)
 	}
 	return string(body)
 }

@@ -64,7 +64,7 @@ func TestFaults(t *testing.T) {
 		if err == nil || set != nil {
 			t.Errorf("%q: no error, want %s", tt.text, tt.want)
 		} else if got, want := cut(err.Error(), tt.want); got != want {
-			t.Errorf("%q\n got: %s\nwant: %s", tt.text, got, tt.want)
+			t.Errorf("Parse(%q):\n got: %s\nwant: %s", tt.text, got, tt.want)
 		}
 	}
 }
@@ -82,10 +82,10 @@ func TestFieldsOfAFault(t *testing.T) {
 	_, err := rules.Parse("f", []byte("rules:\n  a: 1/day; 5/sec"))
 	mistake, ok := errors.AsType[*rules.Error](err)
 	if !ok || mistake.File != "f" || mistake.Line != 2 || mistake.Column != 6 || mistake.Rule != "a" {
-		t.Errorf("%+v", mistake)
+		t.Errorf("Parse() = %+v, want an *Error for rule a at f:2:6", mistake)
 	}
 	if cause, ok := errors.AsType[*bucket.ParseError](err); !ok || cause.Offset != 2 {
-		t.Errorf("cause %+v", cause)
+		t.Errorf("Parse() wraps %+v, want a *bucket.ParseError at offset 2", cause)
 	}
 	_, err = rules.Parse("f", []byte("rules: ["))
 	if _, ok := errors.AsType[*yaml.LoadError](err); !ok {
@@ -101,7 +101,7 @@ func TestErrorsAreBounded(t *testing.T) {
 	}
 	_, err := rules.Parse("f", []byte(b.String()))
 	if err == nil || !strings.HasSuffix(err.Error(), "\nf: and 200 more") || len(err.Error()) > 100*300 {
-		t.Errorf("%d bytes of error: %.200v", len(fmt.Sprint(err)), err)
+		t.Errorf("Parse() returned an error of %d bytes, want at most 30000 with 200 problems omitted: %.200v", len(fmt.Sprint(err)), err)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestExpandingDocuments(t *testing.T) {
 	}
 	for _, text := range []string{bomb.String() + "rules: *z", "rules: &r\n  a: *r\n", strings.Repeat("[", 20000), strings.Repeat("rules: {", 5000)} {
 		if _, err := rules.Parse("f", []byte(text)); err == nil {
-			t.Errorf("%.40q: no error", text)
+			t.Errorf("Parse(%.40q) succeeded, want an error", text)
 		}
 	}
 }
@@ -131,16 +131,16 @@ func TestSizeIsBounded(t *testing.T) {
 	}
 	path := write(t, string(text))
 	if _, err := rules.Load(path); fmt.Sprint(err) != path+": the file is over 1 MiB; split it, or remove comments" {
-		t.Error(err)
+		t.Errorf("Load(large file) = %v, want an error that it is over 1 MiB", err)
 	}
 }
 
 func TestLoadNeedsARegularFile(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := rules.Load(dir); fmt.Sprint(err) != "rules: "+dir+" is not a regular file" {
-		t.Error(err)
+		t.Errorf("Load(directory) = %v, want an error that it is not a regular file", err)
 	}
 	if _, err := rules.Load(filepath.Join(dir, "no")); !errors.Is(err, fs.ErrNotExist) || !strings.HasPrefix(err.Error(), "rules: ") {
-		t.Error(err)
+		t.Errorf("Load(missing file) = %v, want ErrNotExist with the package's prefix", err)
 	}
 }

@@ -94,7 +94,7 @@ func TestUsageStaysWhenAnExceptionComesAndGoes(t *testing.T) {
 		rule, _ := file.Rule("api")
 		d, _ := node.Take(t.Context(), rule, "acme", 1)
 		if d, err := node.Settle(t.Context(), d.Receipt, 2); err != nil || d.Remaining != x.left {
-			t.Errorf("with %q: %+v, %v", x.exceptions, d, err)
+			t.Errorf("Settle() with exceptions %q = %+v, %v; want %d remaining", x.exceptions, d, err, x.left)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestFaultyExceptions(t *testing.T) {
 		"{api: {acme: mode off, acme: mode shadow}}":              "duplicate name",
 	} {
 		if _, err := rules.Parse("rules.yaml", []byte(plans+"exceptions: "+text)); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "rules.yaml:6:") {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("Parse(exceptions: %s) = %v, want an error on line 6 containing %q", text, err, says)
 		}
 	}
 }

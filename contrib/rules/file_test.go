@@ -56,7 +56,7 @@ func TestReloadKeepsUnchangedRules(t *testing.T) {
 		t.Errorf("the rule with a changed mode is %v; the mode is %v", got, mode.Mode())
 	}
 	if got := rule(t, f, "numbers"); got == numbers || got.Capacity() != 2 || numbers.Capacity() != 1 {
-		t.Errorf("numbers: %v, and before %v", got, numbers)
+		t.Errorf("Rule(numbers) = %v, previously %v; want a new rule with capacity 2, and the old one still at 1", got, numbers)
 	}
 	if _, ok := f.Rule("gone"); ok {
 		t.Error("a removed rule is still there")
@@ -103,19 +103,19 @@ func TestMistakeInANewContent(t *testing.T) {
 		rewrite(t, path, tt.text)
 		err := f.Reload()
 		if err == nil || !strings.HasPrefix(err.Error(), "rules: the previous rules stay in force: "+tt.want) {
-			t.Fatalf("%q: %v", tt.text, err)
+			t.Fatalf("Reload() of %q = %v, want the previous rules kept because of %q", tt.text, err, tt.want)
 		}
 		if got := f.Err(); got != err {
-			t.Errorf("%q: Err is %v", tt.text, got)
+			t.Errorf("%q: Err() = %v, want %v", tt.text, got, err)
 		}
 		if again := f.Reload(); again != err {
-			t.Errorf("%q: reloaded again: %v", tt.text, again)
+			t.Errorf("%q: second Reload() = %v, want %v", tt.text, again, err)
 		}
 		if rule(t, f, "a") != a || rule(t, f, "b").Capacity() != 1 {
-			t.Errorf("%q: rules are %s", tt.text, lines(f.Set()))
+			t.Errorf("%q: Set() = %s, want the previous rules", tt.text, lines(f.Set()))
 		}
 		if n := strings.Count(log.String(), "level=ERROR"); n != 1 || !strings.Contains(log.String(), "file="+path) {
-			t.Errorf("%q: logged %s", tt.text, log.String())
+			t.Errorf("%q: log = %q, want one error that names the file", tt.text, log.String())
 		}
 		log.Reset()
 	}
@@ -123,30 +123,30 @@ func TestMistakeInANewContent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := f.Reload(); !errors.Is(err, fs.ErrNotExist) || f.Err() != err || rule(t, f, "a") != a {
-		t.Errorf("without a file: %v", err)
+		t.Errorf("Reload() without a file = %v, want ErrNotExist, also from Err, and the rules unchanged", err)
 	}
 	if changes != 0 {
-		t.Errorf("%d calls of OnChange", changes)
+		t.Errorf("OnChange was called %d times, want 0", changes)
 	}
 	log.Reset()
 
 	rewrite(t, path, "rules: {a: 1/day, c: 1/day}")
 	if err := f.Reload(); err != nil || f.Err() != nil || rule(t, f, "a") != a {
-		t.Errorf("after the correction: %v, %v", err, f.Err())
+		t.Errorf("after the correction, Reload() = %v, Err() = %v; want nil, nil and rule a unchanged", err, f.Err())
 	}
 	if got := log.String(); changes != 1 || !strings.Contains(got, "rules=2 changed=[c] removed=[b]") {
-		t.Errorf("%d calls of OnChange; logged %s", changes, got)
+		t.Errorf("OnChange was called %d times with log %q, want once with rules=2 changed=[c] removed=[b]", changes, got)
 	}
 }
 
 func TestOpenErrors(t *testing.T) {
 	if f, err := rules.Open(filepath.Join(t.TempDir(), "no"), rules.Options{}); f != nil || !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("%v, %v", f, err)
+		t.Errorf("Open(missing file) = %v, %v; want nil, ErrNotExist", f, err)
 	}
 	path := write(t, "rules: {a: 1/day}")
 	_, err := rules.Open(path, rules.Options{Require: []string{"a", "b", "c"}})
 	if want := fmt.Sprintf("%[1]s: rule \"b\": %[2]s\n%[1]s: rule \"c\": %[2]s", path, "missing, but the program needs the rule; add the rule under rules:"); fmt.Sprint(err) != want {
-		t.Errorf("got %v, want %s", err, want)
+		t.Errorf("Open() = %v, want %s", err, want)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestChecksOfTheFile(t *testing.T) {
 			{"rules: {a: 2/day}", 2, false},
 		} {
 			if got := change(step.text); got != step.want || (f.Err() != nil) != step.bad {
-				t.Errorf("%q: %d, want %d; %v", step.text, got, step.want, f.Err())
+				t.Errorf("change(%q) = %d, want %d; Err() = %v, want an error: %t", step.text, got, step.want, f.Err(), step.bad)
 			}
 		}
 		if err := f.Close(); err != nil {
@@ -185,7 +185,7 @@ func TestChecksOfTheFile(t *testing.T) {
 		}
 		change("rules: {a: 9/day}")
 		if got := change("rules: {a: 9/day}"); got != 2 {
-			t.Errorf("%d after Close", got)
+			t.Errorf("change() after Close = %d, want 2", got)
 		}
 	})
 }
@@ -198,7 +198,7 @@ func TestClose(t *testing.T) {
 		}
 	}
 	if err := f.Reload(); err != rules.ErrClosed {
-		t.Errorf("Reload: %v", err)
+		t.Errorf("Reload() after Close = %v, want ErrClosed", err)
 	}
 	rule(t, f, "a")
 }

@@ -35,7 +35,7 @@ func TestSymbolicLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := rule(t, f, "a").Capacity(); got != 2 {
-		t.Errorf("%d after the swap", got)
+		t.Errorf("Capacity() after the swap = %d, want 2", got)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestRuleDuringReloads(t *testing.T) {
 	close(stop)
 	readers.Wait()
 	if got := rule(t, f, "a"); got.Capacity() != 50 {
-		t.Errorf("%v at the end", got)
+		t.Errorf("Rule(a) at the end = %v, want capacity 50", got)
 	}
 }
 

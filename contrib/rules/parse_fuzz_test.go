@@ -41,14 +41,14 @@ func FuzzParse(f *testing.F) {
 			fmt.Fprintf(&again, "  ? %+q\n  : %+q\n", rule.FullName(), rule.Text())
 		}
 		if set2, err := rules.Parse("f", []byte(again.String())); err != nil || lines(set2) != lines(set) {
-			t.Errorf("%s\nread again: %v", again.String(), err)
+			t.Errorf("Parse(%q) = %v, want the same rules after a round trip", again.String(), err)
 		}
 	})
 }
 
 func checkFaults(t *testing.T, text []byte, err error) {
 	if n := len(err.Error()); n > 100*1000 {
-		t.Errorf("%d bytes of error", n)
+		t.Errorf("Parse() returned an error of %d bytes, want at most 100000", n)
 	}
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
@@ -60,7 +60,7 @@ func checkFaults(t *testing.T, text []byte, err error) {
 			t.Fatalf("%T is not an Error: %v", err, err)
 		}
 		if ok && (mistake.Problem == "" || strings.Contains(mistake.Error(), "\n") || mistake.Line < 1 || mistake.Line > bytes.Count(text, []byte("\n"))+bytes.Count(text, []byte("\r"))+2) {
-			t.Errorf("%+v", mistake)
+			t.Errorf("Parse() = %+v, want a one-line problem with a position inside the file", mistake)
 		}
 	}
 }

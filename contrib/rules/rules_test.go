@@ -57,7 +57,7 @@ webhook: 5 per 100ms; penalty 20 per 1 hour fixed; policy allow
 login: 5 per 1 second; daily = 100 per 1 day calendar; policy deny; mode shadow
 `
 	if got := lines(set); got != want {
-		t.Errorf("got:\n%swant:\n%s", got, want)
+		t.Errorf("parsed rules:\n%swant:\n%s", got, want)
 	}
 	if got, want := set.Names(), []string{"api", "webhook", "login"}; !slices.Equal(got, want) {
 		t.Errorf("names %q, want %q", got, want)
@@ -81,11 +81,11 @@ func TestForms(t *testing.T) {
 	} {
 		set, err := rules.Parse("f", []byte(tt.text))
 		if err != nil {
-			t.Errorf("%q: %v", tt.text, err)
+			t.Errorf("Parse(%q) failed: %v", tt.text, err)
 			continue
 		}
 		if got := strings.TrimSuffix(lines(set), "\n"); got != tt.want {
-			t.Errorf("%q: got %s, want %s", tt.text, got, tt.want)
+			t.Errorf("Parse(%q) = %s, want %s", tt.text, got, tt.want)
 		}
 		rule := slices.Collect(set.All())[0]
 		name, text := rule.Name(), rule.String()
@@ -94,7 +94,7 @@ func TestForms(t *testing.T) {
 		}
 		again, err := rules.Parse("f", []byte("rules:\n  \""+name+"\": '"+text+"'\n"))
 		if err != nil || lines(again) != lines(set) {
-			t.Errorf("%q: read again: %v, %v", tt.text, again, err)
+			t.Errorf("%q: Parse(formatted rule) = %v, %v; want the same rule", tt.text, again, err)
 		}
 	}
 }
@@ -106,17 +106,17 @@ func TestSetRule(t *testing.T) {
 	}
 	rule, ok := set.Rule("b")
 	if !ok || rule.Name() != "b" || !slices.Equal(rule.Limits(), []bucket.Limit{{Count: 6, Per: 100 * time.Millisecond}}) {
-		t.Errorf("b: %v, %v", rule, ok)
+		t.Errorf("Rule(b) = %v, %v; want b with 6 per 100ms", rule, ok)
 	}
 	if rule, ok := set.Rule("c"); ok || rule != nil {
-		t.Errorf("c: %v, %v", rule, ok)
+		t.Errorf("Rule(c) = %v, %v; want nil, false", rule, ok)
 	}
 }
 
 func TestRuleWithoutAllocations(t *testing.T) {
 	f := open(t, write(t, "rules: {a: 1/day, b: 1/day}"), rules.Options{})
 	if n := testing.AllocsPerRun(100, func() { f.Rule("b") }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Rule() made %v allocations, want 0", n)
 	}
 }
 
@@ -144,6 +144,6 @@ func TestTenThousandRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last, _ := set.Rule("rule-9999"); len(set.Names()) != 10_000 || last.Limits()[1].Count != 9999 {
-		t.Errorf("%d rules, the last is %v", len(set.Names()), last)
+		t.Errorf("parsed %d rules, the last being %v; want 10000, with a last count of 9999", len(set.Names()), last)
 	}
 }

@@ -18,14 +18,14 @@ func TestNames(t *testing.T) {
 	for _, m := range series.Table() {
 		name := m.Prometheus()
 		if names[name] || !regexp.MustCompile(`^shoal(\.[a-z]+)+$`).MatchString(m.Name) || !regexp.MustCompile(`^shoal(_[a-z]+)+$`).MatchString(name) {
-			t.Errorf("%s, %s", m.Name, name)
+			t.Errorf("metric %s has the Prometheus name %s, want unique names of lowercase words that begin with shoal", m.Name, name)
 		}
 		names[name] = true
 		if strings.HasSuffix(name, "_total") != (m.Kind == series.Counter) || (m.Unit == "s") != strings.Contains(name, "_seconds") {
-			t.Errorf("%s is a %v of %s", name, m.Kind, m.Unit)
+			t.Errorf("%s is a %v with unit %q, want _total exactly for counters and _seconds exactly for unit s", name, m.Kind, m.Unit)
 		}
 		if m.Help == "" || !strings.HasSuffix(m.Help, ".") {
-			t.Errorf("%s: help %q", name, m.Help)
+			t.Errorf("%s: Help = %q, want a sentence that ends in a period", name, m.Help)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func TestLabels(t *testing.T) {
 		metric.Values(&m, func(_ float64, labels ...string) {
 			values++
 			if len(labels) != len(metric.Labels) {
-				t.Errorf("%s: labels %v, names %v", metric.Name, labels, metric.Labels)
+				t.Errorf("%s: label values = %v, want one for each of %v", metric.Name, labels, metric.Labels)
 			}
 		})
 		if values == 0 {
