@@ -25,7 +25,7 @@ func TestForgedAddresses(t *testing.T) {
 	} {
 		for _, url := range []string{d.balancer.url() + path, replica} {
 			if a := alice.get(url, forged...); a.status != 429 {
-				t.Errorf("%d at %s with %q", a.status, url, forged)
+				t.Errorf("GET %s with %q = %d, want 429", url, forged, a.status)
 			}
 		}
 	}

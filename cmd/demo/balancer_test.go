@@ -64,7 +64,7 @@ func TestBalancerWithEndedReplica(t *testing.T) {
 	a := c.get(b.url() + "/")
 	wantStatus(t, a, 502)
 	if a.servedBy() != "balancer" || a.header.Get("Content-Type") != "application/problem+json" {
-		t.Errorf("502 with %v", a.header)
+		t.Errorf("headers of the 502 = %v, want a problem document served by the balancer", a.header)
 	}
 	wantStatus(t, c.get(b.url()+"/healthz"), 200)
 	wantStatus(t, c.get(b.url()+"/readyz"), 503) // see newTestBalancer
@@ -76,7 +76,7 @@ func TestBalancerWithoutReplicas(t *testing.T) {
 	a := newClient(t, "").get(b.url() + "/")
 	wantStatus(t, a, 503)
 	if !strings.Contains(a.body, `"detail":"no replica is ready"`) || a.header.Get("Retry-After") != "1" {
-		t.Errorf("%v %s", a.header, a.body)
+		t.Errorf("GET / = %v %s, want Retry-After 1 and the detail that no replica is ready", a.header, a.body)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestBalancerClose(t *testing.T) {
 	<-b.server.ended
 	close(release)
 	if a := <-answered; a.status != 200 || a.body != "late" {
-		t.Errorf("the running request got %d %q", a.status, a.body)
+		t.Errorf("the running request got %d %q, want 200 late", a.status, a.body)
 	}
 	if err := <-closed; err != nil {
 		t.Error(err)

@@ -69,7 +69,8 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	}
 	d := &demo{config: c, secret: newBalancerSecret(), net: cutnet.New(c.distance), began: time.Now()}
 	front := listeners[0].Addr().(*net.TCPAddr)
-	if d.host = front.IP.String(); !strings.HasSuffix(c.listen, ":0") {
+	d.host = front.IP.String()
+	if !strings.HasSuffix(c.listen, ":0") {
 		d.port = front.Port
 	}
 	for i, l := range listeners[1:] {

@@ -26,16 +26,16 @@ func testChangingReplicas(t *testing.T, d *demo) {
 		t.Helper()
 		for range 6 {
 			if a := c.get(d.balancer.url() + "/test"); a.status != 200 {
-				t.Errorf("%s: %d", when, a.status)
+				t.Errorf("%s: GET /test = %d, want 200", when, a.status)
 			}
 		}
 	}
 	sides, err := d.Split()
 	if err != nil || !slices.Equal(sides[0], []string{"replica-1", "replica-2"}) || !slices.Equal(sides[1], []string{"replica-3"}) {
-		t.Errorf("%q, %v", sides, err)
+		t.Errorf("Split() = %q, %v; want replicas 1 and 2 on one side, and 3 on the other", sides, err)
 	}
 	if name, err := d.Start(t.Context(), ""); err != nil || name != "replica-4" || d.numbers() != "1 2 3 4" || d.Replicas()[3].Side != 0 {
-		t.Fatalf("%q, %v: %s", name, err, d.numbers())
+		t.Fatalf("Start() = %q, %v with replicas %s; want replica-4 on side 0, with replicas 1 2 3 4", name, err, d.numbers())
 	}
 	eventually(t, "the first side has three members", func() bool { return len(d.replicas[3].node.Status().Members) == 3 })
 	checkService("during the split")
@@ -43,11 +43,11 @@ func testChangingReplicas(t *testing.T, d *demo) {
 	eventually(t, "the replicas are one cluster", d.settled)
 
 	if err := d.Kill("replica-2"); err != nil || d.numbers() != "1 3 4" {
-		t.Fatalf("%v: %s", err, d.numbers())
+		t.Fatalf("Kill(replica-2) = %v with replicas %s, want nil with 1 3 4", err, d.numbers())
 	}
 	checkService("after the crash")
 	if err := d.Stop("replica-3"); err != nil || d.numbers() != "1 4 (3)" {
-		t.Fatalf("%v: %s", err, d.numbers())
+		t.Fatalf("Stop(replica-3) = %v with replicas %s, want nil with 1 4 (3)", err, d.numbers())
 	}
 	checkService("while a replica leaves")
 	for name, want := range map[string]string{"replica-1": "replica-1 has not stopped", "replica-99": "use a name from replica-1 to replica-20"} {
@@ -56,7 +56,7 @@ func testChangingReplicas(t *testing.T, d *demo) {
 		}
 	}
 	if name, err := d.Start(t.Context(), "replica-2"); err != nil || name != "replica-2" {
-		t.Fatalf("%q, %v", name, err)
+		t.Fatalf("Start(replica-2) = %q, %v; want replica-2", name, err)
 	}
 	eventually(t, "replica-3 has left", func() bool { return d.numbers() == "1 2 4" })
 	eventually(t, "three replicas are one cluster", d.settled)

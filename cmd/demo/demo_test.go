@@ -42,7 +42,7 @@ func testOneLimit(t *testing.T, d *demo) {
 	first := c.get(d.balancer.url() + "/resource/test")
 	wantStatus(t, first, 200)
 	if first.body != `{"message":"This was a GET"}`+"\n" {
-		t.Errorf("body %q", first.body)
+		t.Errorf("GET /resource/test = %q, want the JSON message for a GET", first.body)
 	}
 	second := c.do("POST", d.balancer.url()+"/resource/test", "")
 	wantStatus(t, second, 429)
@@ -67,7 +67,7 @@ func testOneLimit(t *testing.T, d *demo) {
 	}
 	second.json(t, &problem)
 	if problem.Status != 429 || len(problem.Violated) != 1 || problem.Violated[0] != "1 per 10 second" {
-		t.Errorf("problem %+v", problem)
+		t.Errorf("problem document = %+v, want status 429 and the violated policy 1 per 10 second", problem)
 	}
 	for _, r := range d.replicas { // without the load balancer
 		wantStatus(t, c.get("http://"+r.server.address()+"/resource/test"), 429)
@@ -78,7 +78,7 @@ func testOneLimit(t *testing.T, d *demo) {
 		a := c.get(d.balancer.url() + "/test")
 		wantStatus(t, a, 200)
 		if a.body != "Hello, World!" || a.header.Get("RateLimit") != "" || a.header.Get("RateLimit-Policy") != "" {
-			t.Errorf("/test: %q with %v", a.body, a.header)
+			t.Errorf("GET /test = %q with %v, want the greeting without RateLimit headers", a.body, a.header)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func getManyTimes(c client, url string) (ok, denied int64) {
 				a, err := c.send(req)
 				switch {
 				case err != nil || a.status != 200 && a.status != 429:
-					c.t.Errorf("%v, %d %s", err, a.status, a.body)
+					c.t.Errorf("GET %s = %d %s, %v; want 200 or 429", url, a.status, a.body, err)
 				case a.status == 200:
 					oks.Add(1)
 				default:
@@ -137,11 +137,11 @@ func testStatus(t *testing.T, d *demo) {
 		for i, m := range view.Members {
 			partitions += m.Partitions
 			if m.Name != fmt.Sprintf("replica-%d", i+1) || m.Address == "" {
-				t.Errorf("member %d is %+v", i, m)
+				t.Errorf("member %d = %+v, want replica-%d with an address", i, m, i+1)
 			}
 		}
 		if len(view.Members) != 3 || partitions != 1024 || len(view.Table) != 16 {
-			t.Errorf("%s shows %+v", a.servedBy(), view)
+			t.Errorf("GET /cluster at %s = %+v, want 3 members, 1024 partitions and a 16-digit hash", a.servedBy(), view)
 		}
 		if a.body != shown["replica-1"] && shown["replica-1"] != "" {
 			t.Errorf("%s shows %s, replica-1 %s", a.servedBy(), a.body, shown["replica-1"])
@@ -161,7 +161,7 @@ func testStatus(t *testing.T, d *demo) {
 	missing := c.get(d.balancer.url() + "/nowhere")
 	wantStatus(t, missing, 404)
 	if !strings.HasPrefix(missing.servedBy(), "replica-") {
-		t.Errorf("404 by %q", missing.servedBy())
+		t.Errorf("GET /nowhere was served by %q, want a replica", missing.servedBy())
 	}
 }
 
@@ -169,13 +169,13 @@ func testStatus(t *testing.T, d *demo) {
 func testIndex(t *testing.T, d *demo) {
 	c := newClient(t, "")
 	if a := c.get(d.balancer.url()+"/", "Accept: text/html,*/*"); a.status != 200 || !strings.HasPrefix(a.body, "<!doctype html>") {
-		t.Errorf("a browser gets %d %.50q", a.status, a.body)
+		t.Errorf("GET / from a browser = %d %.50q, want 200 with HTML", a.status, a.body)
 	}
 	page := c.get(d.balancer.url() + "/")
 	wantStatus(t, page, 200)
 	paths := regexp.MustCompile(`(?m)^/\S+`).FindAllString(page.body, -1)
 	if len(paths) < 10 || !strings.Contains(page.header.Get("Content-Type"), "text/plain") {
-		t.Fatalf("%q", page.body)
+		t.Fatalf("GET / = %q, want plain text that lists at least 10 paths", page.body)
 	}
 	for _, path := range paths {
 		if a := c.get(d.balancer.url() + path); a.status == 404 {
@@ -188,7 +188,7 @@ func testIndex(t *testing.T, d *demo) {
 func testAdminPage(t *testing.T, d *demo) {
 	c, page, route := newClient(t, ""), d.balancer.url()+adminPath, d.balancer.url()+"/quota?customer=acme"
 	if a := c.get(page); !strings.Contains(a.body, "86,400 of 100,000") {
-		t.Errorf("%d %s", a.status, a.body)
+		t.Errorf("GET admin page = %d %s, want it to show 86,400 of 100,000", a.status, a.body)
 	}
 	if a := c.get(page + "rules"); strings.Contains(a.body, "tour") || !strings.Contains(a.body, "/slow") {
 		t.Errorf("want only the demo's own rules: %s", a.body)
@@ -201,8 +201,9 @@ func testAdminPage(t *testing.T, d *demo) {
 	for host, client := range map[string]string{"localhost": "192.0.2.1:1234", "evil.example.org": "127.0.0.1:1234"} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://"+host+adminPath, nil)
 		r.RemoteAddr = client
-		if d.adminPage().ServeHTTP(w, r); w.Code != http.StatusForbidden {
-			t.Errorf("%s at %s gets %d", client, host, w.Code)
+		d.adminPage().ServeHTTP(w, r)
+		if w.Code != http.StatusForbidden {
+			t.Errorf("admin page for %s at %s = %d, want 403", client, host, w.Code)
 		}
 	}
 }

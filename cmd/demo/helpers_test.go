@@ -73,7 +73,7 @@ func (a answer) servedBy() string { return a.header.Get("X-Served-By") }
 func (a answer) json(t *testing.T, v any) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(a.body), v); err != nil {
-		t.Fatalf("%v in %q", err, a.body)
+		t.Fatalf("Unmarshal(%q): %v", a.body, err)
 	}
 }
 

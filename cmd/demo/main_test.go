@@ -69,7 +69,7 @@ func (p *process) stop() {
 	select {
 	case code := <-p.exit:
 		if code != 0 {
-			p.t.Errorf("exit %d: %s", code, p.stderr.String())
+			p.t.Errorf("exit code = %d, want 0; stderr: %s", code, p.stderr.String())
 		}
 	case <-time.After(waitTimeout):
 		p.t.Errorf("the program runs on")
@@ -252,7 +252,7 @@ func TestMySQLVariable(t *testing.T) {
 		var stdout, stderr output
 		code := run(t.Context(), strings.Fields(args), &stdout, &stderr)
 		if want := "demo: DEMO_MYSQL: want user:password@tcp(host:port)/database"; code != 2 || !strings.HasPrefix(stderr.String(), want) {
-			t.Errorf("demo %s: exit %d, %q", args, code, stderr.String())
+			t.Errorf("demo %s: exit %d, %q; want 2, %q", args, code, stderr.String(), want)
 		}
 	}
 	const fromFlag, fromVariable = "a:b@tcp(127.0.0.1:1)/flag", "a:b@tcp(127.0.0.1:1)/environment"
@@ -262,12 +262,13 @@ func TestMySQLVariable(t *testing.T) {
 		demo, err1 := parseDemo(strings.Fields(args), &stdout, &stderr)
 		replica, err2 := parseReplica(strings.Fields(args), &stdout, &stderr)
 		if demo.mysql.Reveal() != want || replica.mysql.Reveal() != want || err1 != nil || err2 != nil {
-			t.Errorf("%q: %q, %v and %q, %v", args, demo.mysql.Reveal(), err1, replica.mysql.Reveal(), err2)
+			t.Errorf("data source for %q: parseDemo = %q, %v and parseReplica = %q, %v; want %q", args, demo.mysql.Reveal(), err1, replica.mysql.Reveal(), err2, want)
 		}
 	}
 	var help output
-	if run(t.Context(), []string{"-h"}, &help, &help); strings.Contains(help.String(), fromVariable) || !strings.Contains(help.String(), mysqlVariable) {
-		t.Errorf("the help is %s", help.String())
+	run(t.Context(), []string{"-h"}, &help, &help)
+	if strings.Contains(help.String(), fromVariable) || !strings.Contains(help.String(), mysqlVariable) {
+		t.Errorf("help = %s, want the variable's name but not its value", help.String())
 	}
 }
 
@@ -276,7 +277,7 @@ func TestHelp(t *testing.T) {
 	for args, part := range map[string]string{"-h": "-listen host:port", "replica -h": "-seeds host:port,...", "replica --help": "-insecure", "load -h": "-any-host"} {
 		var stdout, stderr output
 		if code := run(t.Context(), strings.Fields(args), &stdout, &stderr); code != 0 || !strings.Contains(stdout.String(), part) || stderr.String() != "" {
-			t.Errorf("demo %s: exit %d, %q%q", args, code, stdout.String(), stderr.String())
+			t.Errorf("demo %s: exit %d, stdout %q, stderr %q; want 0, %q in stdout, and empty stderr", args, code, stdout.String(), stderr.String(), part)
 		}
 	}
 }
@@ -289,7 +290,7 @@ func TestInterruptedStart(t *testing.T) {
 		cancel()
 		var stdout, stderr output
 		if code := run(ctx, args, &stdout, &stderr); code != 0 || stderr.String() != "" {
-			t.Errorf("%q: exit %d, %q", args, code, stderr.String())
+			t.Errorf("run(%q) = %d with stderr %q, want 0 and empty stderr", args, code, stderr.String())
 		}
 	}
 }

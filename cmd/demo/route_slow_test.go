@@ -48,7 +48,7 @@ func testSlow(t *testing.T, d *demo) {
 		url := d.balancer.url() + path
 		count, last := getAll(c, slices.Repeat([]string{url}, 10))
 		if count[200] != 2 || count[429] != 8 || last[429] >= last[200] {
-			t.Errorf("%s: %v, the last after %v", path, count, last)
+			t.Errorf("GET %s: status counts = %v, last answers after %v; want map[200:2 429:8], with the denials first", path, count, last)
 		}
 		wantStatus(t, c.get(strings.Replace(url, "2000", "0", 1)), 200) // all have ended
 	}
@@ -100,12 +100,12 @@ func TestSlowParameters(t *testing.T) {
 	for _, query := range []string{"ms=x", "ms=-1", "ms=1.5", "ms=10001", "ms=18446744073709551616", "ms=0x10", "ms=1_0", "ms=+1", "ms=%zz", "ms=1;user=a"} {
 		a := ask(h, "GET", "/slow?"+query)
 		if a.status != 400 || !strings.Contains(a.body, "ms: ") && !strings.Contains(a.body, "the query can't be read") {
-			t.Errorf("%s: %d %s", query, a.status, a.body)
+			t.Errorf("GET /slow?%s = %d %s, want 400 that blames ms or the query", query, a.status, a.body)
 		}
 	}
 	a := ask(h, "GET", "/slow?ms=0")
 	if a.status != 200 || a.header.Get("RateLimit-Policy") != `"2 concurrent";q=2;qu="concurrent-requests"` || a.header.Get("RateLimit") != `"2 concurrent";r=1` {
-		t.Errorf("%d %v", a.status, a.header)
+		t.Errorf("GET /slow?ms=0 = %d %v, want 200 with RateLimit headers for 1 of 2 slots left", a.status, a.header)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestParseDuration(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]time.Duration{"": defaultDuration, "0": 0, "10000": maxDuration} {
 		if got, err := parseDuration(url.Values{"ms": {text}}); got != want || err != nil {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("parseDuration(%q) = %v, %v; want %v", text, got, err, want)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		if !sleep(t.Context(), time.Second) || time.Since(began) != time.Second {
-			t.Errorf("slept for %v", time.Since(began))
+			t.Errorf("sleep(1s) returned after %v, want true after 1s", time.Since(began))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()

@@ -55,14 +55,14 @@ func TestTry(t *testing.T) {
 		var d decision
 		a.json(t, &d)
 		if a.status != tt.status || d.Allowed != (tt.status == 200) || d.Limit != tt.limit || d.Remaining != tt.remaining || d.Degraded || d.Owner != "standalone" {
-			t.Errorf("%s: %d %s", tt.query, a.status, a.body)
+			t.Errorf("GET /try?%s = %d %s, want %d from the standalone owner, with limit %q and %d remaining", tt.query, a.status, a.body, tt.status, tt.limit, tt.remaining)
 		}
 		if a.header.Get("RateLimit") == "" || a.header.Get("RateLimit-Policy") == "" {
 			t.Errorf("%s: no rate-limit headers in %v", tt.query, a.header)
 		}
 		never := strings.HasPrefix(tt.limit, "0 ") || strings.HasSuffix(tt.query, "cost=3")
 		if got, want := a.header.Get("Retry-After") != "", tt.status == 429 && !never; got != want {
-			t.Errorf("%s: Retry-After %q", tt.query, a.header.Get("Retry-After"))
+			t.Errorf("GET /try?%s: Retry-After = %q, want it set: %t", tt.query, a.header.Get("Retry-After"), want)
 		}
 		if (d.RetryAfter == nil) != never || d.RetryAfter != nil && (*d.RetryAfter > 0) != (tt.status == 429) {
 			t.Errorf("%s: retry_after in %s", tt.query, a.body)
@@ -82,7 +82,7 @@ func TestTryModes(t *testing.T) {
 		var d decision
 		a.json(t, &d)
 		if a.status != 200 || !d.Allowed || d.WouldDeny != tt.deny || a.header.Get("RateLimit") != "" || a.header.Get("Retry-After") != "" {
-			t.Errorf("%d, %s: %d %v %s", i, tt.mode, a.status, a.header, a.body)
+			t.Errorf("request %d in mode %s = %d %v %s, want 200 with would_deny %t, and no RateLimit or Retry-After", i, tt.mode, a.status, a.header, a.body, tt.deny)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestTryConcurrent(t *testing.T) {
 		a.json(t, &d)
 		if a.status != tt.status || d.Allowed != (tt.status == 200) || d.Remaining != tt.remaining || d.RetryAfter != nil || d.ResetAfter != nil ||
 			d.WouldDeny != strings.Contains(tt.query, "shadow") || a.header.Get("Retry-After") != "" {
-			t.Errorf("%s: %d %v %s", tt.query, a.status, a.header, a.body)
+			t.Errorf("GET /try?%s = %d %v %s, want %d with %d remaining, no times, and would_deny only in shadow mode", tt.query, a.status, a.header, a.body, tt.status, tt.remaining)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestTryDelay(t *testing.T) {
 		a.json(t, &d)
 		want := float64(10 * position)
 		if a.status != 200 || d.Delay == nil || *d.Delay > want || *d.Delay < want-5 {
-			t.Errorf("position %d: %d %s", position, a.status, a.body)
+			t.Errorf("GET /try at position %d = %d %s, want 200 with a delay of %v to %v s", position, a.status, a.body, want-5, want)
 		}
 	}
 	wantStatus(t, ask(h, "GET", "/try?limit=6/minute+fixed&cost=6"), 200) // another algorithm has another bucket
@@ -165,7 +165,7 @@ func TestTryRule(t *testing.T) {
 	t.Parallel()
 	r, err := tryRule(" 10/60 seconds ,5 PER hour")
 	if err != nil || r.Name() != "/try 10 per 1 minute; 5 per 1 hour" {
-		t.Errorf("%v, %v", r, err)
+		t.Errorf("tryRule() = %v, %v; want the name /try 10 per 1 minute; 5 per 1 hour", r, err)
 	}
 	var long strings.Builder
 	for i := range 7 {
@@ -174,7 +174,7 @@ func TestTryRule(t *testing.T) {
 	one, err1 := tryRule(long.String() + "1/hour")
 	two, err2 := tryRule(long.String() + "2/hour")
 	if err1 != nil || err2 != nil || one.Name() == two.Name() {
-		t.Errorf("%v, %v; %v, %v", one, err1, two, err2)
+		t.Errorf("tryRule(two long texts) = %v, %v and %v, %v; want different names", one, err1, two, err2)
 	}
 }
 
@@ -203,7 +203,7 @@ func FuzzTry(f *testing.F) {
 		switch a := ask(h, "GET", "/try?"+q.Encode()); a.status {
 		case 200, 429, 400:
 		default:
-			t.Errorf("%d %s", a.status, a.body)
+			t.Errorf("GET /try = %d %s, want 200, 400 or 429", a.status, a.body)
 		}
 	})
 }

@@ -185,7 +185,7 @@ func TestDeadOwner(t *testing.T) {
 	}
 	_, err = s.measure(ctx, plan{time: 100 * time.Millisecond, warmup: 200 * time.Millisecond}, Load{Callers: 4}, 1)
 	if err == nil || !strings.Contains(err.Error(), "decided without the owner") {
-		t.Errorf("error %v", err)
+		t.Errorf("measure() = %v, want an error about requests decided without the owner", err)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestPipelinedHasOneConnection(t *testing.T) {
 	prime(a, Part{0, 1}, 100)
 	list, err := client.Do(t.Context(), client.B().ClientList().Build()).ToString()
 	if n := strings.Count(list, "\n"); err != nil || n != 1 {
-		t.Errorf("%d connections, error %v", n, err)
+		t.Errorf("CLIENT LIST = %d connections, %v; want 1", n, err)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestUsage(t *testing.T) {
 	before := usage{begun, time.Second, 10 * time.Second}
 	after := usage{begun.Add(2 * time.Second), 2 * time.Second, 13 * time.Second}
 	if system, others := after.since(before); system != time.Second || others != 1 {
-		t.Errorf("got %v, %v", system, others)
+		t.Errorf("since() = %v, %v; want 1s, 1", system, others)
 	}
 	if _, others := before.since(usage{begun.Add(-time.Second), 0, 10 * time.Second}); others != 0 {
 		t.Errorf("inaccurate times: got %v other CPUs", others)
@@ -317,6 +317,6 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	if _, err := parsePlan([]string{"-h"}); !errors.Is(err, flag.ErrHelp) || !strings.Contains(err.Error(), "shoal-slack") {
-		t.Errorf("-h: %v", err)
+		t.Errorf("parsePlan(-h) = %v, want flag.ErrHelp with a usage that lists shoal-slack", err)
 	}
 }

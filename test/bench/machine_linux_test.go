@@ -51,7 +51,7 @@ cpufreq
 	}
 	for _, faulty := range []string{"", "cpu 1 2 3 4 5 6 7 8\n", "cpux 1 2 3 4 5 6 7 8\n", "cpu0 1 2 3 4 5 6 7 x\n"} {
 		if busy, err := parseStat(strings.NewReader(faulty), every); err == nil {
-			t.Errorf("%q gives %v", faulty, busy)
+			t.Errorf("parseStat(%q) = %v, want an error", faulty, busy)
 		}
 	}
 }

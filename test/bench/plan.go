@@ -91,7 +91,8 @@ func parsePlan(args []string) (plan, error) {
 		return p, &flagError{fmt.Errorf("unexpected argument %q; there are only flags", f.Arg(0))}
 	}
 	var errs [4]error
-	if p.replicas = []int{0}; callers == "" || replicas != "" {
+	p.replicas = []int{0}
+	if callers == "" || replicas != "" {
 		p.replicas, errs[0] = parseNumbers("-replicas", cmp.Or(replicas, "3,10"), maxReplicas)
 	}
 	if callers != "" {

@@ -33,7 +33,7 @@ func TestHostGetsAnotherAddress(t *testing.T) {
 			time.Sleep(time.Minute) // until the replica looks at its address
 			s.Settle()
 			if moved.Status().Address != fmt.Sprint("10.9.0.", i+1, sim.GossipPort) {
-				t.Errorf("%s advertises %s", moved.Name(), moved.Status().Address)
+				t.Errorf("%s advertises %s, want its new address 10.9.0.%d", moved.Name(), moved.Status().Address, i+1)
 			}
 			for key := range keys {
 				if s.Any().MustTake(rule, key, 1).Allowed {
@@ -63,7 +63,7 @@ func TestDiscoverByFunction(t *testing.T) {
 			}
 		})
 		if took := s.Settle(); took > 5*time.Second { // the silent address takes 2 s of that
-			t.Errorf("settled after %v", took)
+			t.Errorf("settled after %v, want at most 5s", took)
 		}
 	})
 }
@@ -94,7 +94,7 @@ func TestAnotherAddressKeepsTheBuckets(t *testing.T) {
 		for range 300 {
 			time.Sleep(10 * time.Millisecond)
 			if members := s.Replicas[0].Status().Members; len(members) != 3 {
-				s.Fatalf("members %+v", members)
+				s.Fatalf("Members = %+v, want 3 members", members)
 			}
 		}
 		s.Settle()

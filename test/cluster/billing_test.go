@@ -228,7 +228,7 @@ func (b *billing) check(kind string, accounts []*account, budget billingError) {
 	}
 	b.Logf("%s: %s: %+v of %d tokens", b.Name(), kind, got, served)
 	if got.over > budget.over || got.under > budget.under {
-		b.Errorf("%s: the budget is %+v", kind, budget)
+		b.Errorf("%s: billing error = %+v, want at most %+v", kind, got, budget)
 	}
 }
 

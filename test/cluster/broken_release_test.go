@@ -119,7 +119,7 @@ func TestLoneSurvivorOfABrokenRelease(t *testing.T) {
 		login := bucket.MustRule("login", "5/minute; policy deny")
 		for _, key := range keys {
 			if d := old[0].MustTake(login, key, 1); !d.Allowed || d.Degraded {
-				s.Fatalf("a login gets %+v", d)
+				s.Fatalf("Take(login) = %+v, want allowed by the owner", d)
 			}
 		}
 

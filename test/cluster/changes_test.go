@@ -94,7 +94,7 @@ func TestSettleAcrossAPlanChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		if u := mustUsage(s, r, free, "ann").Limits[0]; u.Used != 30000 || u.Debt != 0 || u.ResetAfter != 31*bucket.Day {
-			t.Errorf("%+v", u)
+			t.Errorf("Usage() = %+v, want 30000 used, no debt, and a reset after 31 days", u)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestSettleAfterTheBucketHasMoved(t *testing.T) {
 				}
 				for _, u := range limits {
 					if u.Debt != 0 || u.ResetAfter > c.resetAfter {
-						t.Errorf("%+v", u)
+						t.Errorf("Usage() = %+v, want no debt, and a reset within %v", u, c.resetAfter)
 					}
 				}
 			})
@@ -164,7 +164,7 @@ func TestUsageUnderALowerLimit(t *testing.T) {
 				changed := bucket.MustRule("api", c.changed)
 				for _, when := range []string{"before a request", "after a request"} {
 					if u := mustUsage(s, r, changed, "ann").Limits[0]; u.Used != c.used || u.Debt != c.debt {
-						t.Errorf("%s: %+v", when, u)
+						t.Errorf("%s: Usage() = %+v, want %d used and a debt of %d", when, u, c.used, c.debt)
 					}
 					r.MustTake(changed, "ann", changed.Capacity())
 				}

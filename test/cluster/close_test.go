@@ -31,7 +31,7 @@ func TestCloseReturnsWhileRequestsGoOn(t *testing.T) {
 		began := time.Now()
 		_ = leaver.Close() // nobody is left to take the partitions
 		if took := time.Since(began); took > promise.CloseTimeout {
-			s.Errorf("Close took %v", took)
+			s.Errorf("Close took %v, want at most %v", took, promise.CloseTimeout)
 		}
 	})
 }
@@ -96,7 +96,7 @@ func TestCloseTellsOfLostCharges(t *testing.T) {
 		owner.Host.Kill()
 		leaver.MustTake(bucket.MustRule("quota", "10/month"), "acme", 1)
 		if err := <-closed; !strings.Contains(fmt.Sprint(err), "not reported") {
-			s.Errorf("Close returns %v", err)
+			s.Errorf("Close() = %v, want an error about unreported charges", err)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func TestExhaustedKeysStayExhaustedDuringAClaim(t *testing.T) {
 				l := startLoad(s, 15*time.Millisecond, requests...)
 				s.Settle()
 				if passed := l.end().where(allowed); len(passed) > 0 {
-					t.Errorf("%d requests passed: %+v", len(passed), passed[0])
+					t.Errorf("%d requests passed, want 0; the first: %+v", len(passed), passed[0])
 				}
 			})
 		})

@@ -61,7 +61,7 @@ func TestRefundsEndDenials(t *testing.T) {
 					time.Sleep(sim.DenialTTL)
 				}
 				if d := next.MustTake(rule, key, 1); !d.Allowed {
-					t.Errorf("%s: %+v", next.Name(), d)
+					t.Errorf("%s: Take() = %+v, want allowed", next.Name(), d)
 				}
 				owner.MustReset(rule, key)
 				time.Sleep(sim.DenialTTL)

@@ -128,7 +128,7 @@ func TestBurstAfterADenial(t *testing.T) {
 				for range 300 {
 					burst.Go(func() {
 						if d := asker.MustTake(rule, "key", 1); !d.Allowed {
-							s.Errorf("got %+v", d)
+							s.Errorf("Take() = %+v, want allowed", d)
 						}
 					})
 				}
@@ -136,7 +136,7 @@ func TestBurstAfterADenial(t *testing.T) {
 				// The transport holds most requests of a burst back for one round trip, to batch
 				// them.
 				if took := time.Since(began); took > (tt.roundTrips+1)*sim.RoundTrip {
-					s.Errorf("the burst took %v", took)
+					s.Errorf("the burst took %v, want at most %v", took, (tt.roundTrips+1)*sim.RoundTrip)
 				}
 			})
 		})
@@ -165,7 +165,7 @@ func TestWhatARepeatedRefusalSkips(t *testing.T) {
 			s.Errorf("the first key is skipped: %+v", all)
 		}
 		if all := ask(quota, open, "a", 1); !all.Allowed() || all[1].Remaining != 95 {
-			s.Errorf("a lower cost: %+v", all)
+			s.Errorf("decisions for a lower cost = %+v, want allowed with 95 remaining in the second", all)
 		}
 
 		shadow := bucket.MustRule("shadow", "1/day; mode shadow")

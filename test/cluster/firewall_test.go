@@ -88,7 +88,8 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 					s.Errorf("%d tokens passed, want 200; the view changed %d times", passed, views()-before)
 				}
 				failed := count("Failed fallback TCP ping")
-				if time.Sleep(10 * time.Second); count("Failed fallback TCP ping") > failed {
+				time.Sleep(10 * time.Second)
+				if count("Failed fallback TCP ping") > failed {
 					s.Error("probes fail although no replica is slow")
 				}
 			})

@@ -114,12 +114,12 @@ func TestLongFreezeEndsInATakeover(t *testing.T) {
 		frozen.Pause()
 		time.Sleep(lag.MaxSilence + 2*promise.MaxTakeoverDelay)
 		if d := asker.MustTake(rule, key, 10); !d.Allowed || d.Degraded {
-			t.Errorf("after the takeover: %+v", d)
+			t.Errorf("Take() after the takeover = %+v, want allowed by the owner", d)
 		}
 		frozen.Resume()
 		for range 20 {
 			if d := frozen.MustTake(rule, key, 1); d.Allowed {
-				t.Fatalf("after the freeze: %+v", d)
+				t.Fatalf("Take() after the freeze = %+v, want denied", d)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}

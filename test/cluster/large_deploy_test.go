@@ -38,7 +38,7 @@ func TestLargeDeploy(t *testing.T) {
 				ready, key := s.Ready(), i%len(served)
 				load.Go(func() {
 					if d := ready[i%len(ready)].MustTake(quota, fmt.Sprint(key), 1); !d.Allowed || d.Degraded {
-						s.Errorf("request %d: %+v", i, d)
+						s.Errorf("request %d: Take() = %+v, want allowed by the owner", i, d)
 					}
 					served[key].Add(1)
 				})

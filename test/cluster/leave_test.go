@@ -44,7 +44,7 @@ func TestLeave(t *testing.T) {
 					// The leaver waits 3 s for the silent owner of its copies, and 1 s for its
 					// view.
 					if took := time.Since(began); took > 6*time.Second {
-						s.Errorf("%s: Close took %v", r.Name(), took)
+						s.Errorf("%s: Close took %v, want at most 6s", r.Name(), took)
 					}
 					if r.Log.Has("level=WARN msg=\"left") || r.Log.Has("has taken the name") {
 						s.Errorf("%s logs a fault:\n%s", r.Name(), r.Log)

@@ -65,7 +65,7 @@ func (l *load) ask(r *sim.Replica, req loadRequest) {
 	defer l.mu.Unlock()
 	l.answers = append(l.answers, a)
 	if took := a.returned.Sub(a.sent); took > sim.RequestTimeout {
-		l.Errorf("%s waited %v for %q", r.Name(), took, req.key)
+		l.Errorf("%s waited %v for %q, want at most %v", r.Name(), took, req.key, sim.RequestTimeout)
 	}
 }
 
@@ -108,7 +108,7 @@ func askedAt(replicas []*sim.Replica) func(*answer) bool {
 func charged(s *sim.Cluster, req loadRequest) int64 {
 	d, err := s.Any().Peek(s.Context(), req.rule, req.key, 1)
 	if err != nil || d.Degraded {
-		s.Errorf("%+v, %v", d, err)
+		s.Errorf("Peek(%q) = %+v, %v; want the owner's decision", req.key, d, err)
 	}
 	if d.Allowed {
 		return req.rule.Capacity() - d.Remaining - 1 // the decision is that of a request for 1 token

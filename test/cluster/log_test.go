@@ -100,7 +100,7 @@ func TestHealthyClusterHasNoWarnings(t *testing.T) {
 				for _, r := range all {
 					wantNoStrangers(s, r)
 					if found := warnings(r); found != nil {
-						s.Errorf("%s: %q", r.Name(), found)
+						s.Errorf("%s logged %q, want no warnings", r.Name(), found)
 					}
 				}
 			})
@@ -130,7 +130,7 @@ func TestLogNamesWhoComesAndGoes(t *testing.T) {
 		wantLogged(s, witness, `WARN msg="lost a replica, which has crashed.* replica=node-4 `)
 		wantNoStrangers(s, successor)
 		if found := slices.Concat(warnings(witness), warnings(successor)); len(found) != 2 {
-			s.Errorf("warnings: %q", found)
+			s.Errorf("warnings = %q, want 2 of them", found)
 		}
 	})
 }
@@ -271,7 +271,7 @@ func TestLogNamesFullMemoryOnce(t *testing.T) {
 		}
 		time.Sleep(3 * time.Minute)
 		if found := warnings(r); len(found) != 1 || !strings.Contains(found[0], "memory for buckets is full") {
-			s.Errorf("warnings: %q", found)
+			s.Errorf("warnings = %q, want only one, about full memory", found)
 		}
 	})
 }

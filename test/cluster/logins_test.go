@@ -85,7 +85,7 @@ func TestParallelLogins(t *testing.T) {
 			}
 			all.Wait()
 			if n := l.guesses.Load(); n != 5 {
-				s.Errorf("%s: %d guesses", name, n)
+				s.Errorf("%s: %d guesses reached the handler, want 5", name, n)
 			}
 			for i := range 3 {
 				if status, took := l.try(i, name, "right"); status != 429 || took > 10*time.Millisecond {

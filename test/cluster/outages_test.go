@@ -80,7 +80,7 @@ func TestLoneSurvivorKeepsBlocks(t *testing.T) {
 		s.Crash(dying[1])
 		for i := range 300 {
 			if d := survivor.MustTake(rule, fmt.Sprint(i%100), 1); d.Allowed {
-				s.Fatalf("request %d: %+v", i, d)
+				s.Fatalf("request %d: Take() = %+v, want denied", i, d)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -120,10 +120,12 @@ func TestRejectionOutlastsAShortSilence(t *testing.T) {
 		stranger := s.Start(1, secret(theirs))[0]
 		time.Sleep(5 * time.Second)
 		s.Crash(seed)
-		if time.Sleep(20 * time.Second); stranger.Ready() {
+		time.Sleep(20 * time.Second)
+		if stranger.Ready() {
 			t.Error("a timeout has made a rejected replica ready")
 		}
-		if time.Sleep(time.Minute); !stranger.Ready() {
+		time.Sleep(time.Minute)
+		if !stranger.Ready() {
 			t.Error("a seed that is long gone keeps the replica from getting ready")
 		}
 	})
@@ -181,7 +183,7 @@ func TestFormerOwnerIsNotNeeded(t *testing.T) {
 		release, d, err := worker.Acquire(s.Context(), rule, owner.KeyOf(rule, 0))
 		defer release()
 		if d.Degraded || err != nil {
-			t.Errorf("%+v, %v", d, err)
+			t.Errorf("Acquire() = %+v, %v; want the owner's decision", d, err)
 		}
 		s.Net.HealAll()
 	})

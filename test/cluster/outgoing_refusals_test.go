@@ -84,7 +84,8 @@ func TestRefusedOutgoingCallsTakeNoTurns(t *testing.T) {
 			}
 		}
 		usedUp.calls.Wait()
-		if other.calls.Wait(); len(other.sent) != calls {
+		other.calls.Wait()
+		if len(other.sent) != calls {
 			s.Errorf("%d of %d calls were sent", len(other.sent), calls)
 		}
 	})
@@ -123,7 +124,8 @@ func TestOutgoingPaceWithMixedCosts(t *testing.T) {
 		time.Sleep(250 * time.Millisecond)
 		a.call(s.Any(), 1000, time.Minute)
 		a.call(s.Any(), 1000, time.Minute)
-		if a.calls.Wait(); len(a.sent) != 22 {
+		a.calls.Wait()
+		if len(a.sent) != 22 {
 			s.Fatalf("%d of 22 calls were sent", len(a.sent))
 		}
 		for i, next := range a.sent[1:] {

@@ -102,7 +102,7 @@ func TestOutgoingRequests(t *testing.T) {
 					case errors.Is(err, context.DeadlineExceeded), err == nil && w.StatusCode == http.StatusTooManyRequests:
 						failed++
 					default:
-						t.Errorf("%v, %v", w, err)
+						t.Errorf("response = %v, %v; want 200, 429 or DeadlineExceeded", w, err)
 					}
 				}
 				var clients []*http.Client

@@ -116,7 +116,7 @@ func TestRetryAfterUnderALoweredQuota(t *testing.T) {
 		for range 5 {
 			all, err := asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 1}})
 			if d := all[1]; err != nil || d.Allowed || d.RetryAfter > time.Minute {
-				s.Errorf("%+v, %v", d, err)
+				s.Errorf("TakeAll()[1] = %+v, %v; want denied with a RetryAfter of at most 1m", d, err)
 			}
 		}
 	})

@@ -41,7 +41,7 @@ func TestFaultsCostNoPenalty(t *testing.T) {
 				s.Calm()
 				time.Sleep(5 * time.Second)
 				if d := askers[0].MustTake(rule, key, 1); !d.Allowed {
-					s.Errorf("after the fault: %+v", d)
+					s.Errorf("Take() after the fault = %+v, want allowed", d)
 				}
 			})
 		})

@@ -113,7 +113,7 @@ func (e *estimate) lower(s *sim.Cluster, asker *sim.Replica) {
 		_, err = asker.Settle(s.Context(), e.Receipt, e.cost)
 	}
 	if err != nil {
-		s.Errorf("%v: %v", e.rule, err)
+		s.Errorf("refunding or settling under %v: %v", e.rule, err)
 	}
 }
 

@@ -63,7 +63,7 @@ func TestRefundInTheFirstNanosecond(t *testing.T) {
 			w := httptest.NewRecorder()
 			login.ServeHTTP(w, httptest.NewRequest("POST", "/login", nil))
 			if w.Code != http.StatusOK {
-				t.Errorf("a successful login got %d", w.Code)
+				t.Errorf("POST /login = %d, want 200", w.Code)
 			}
 		}
 	})

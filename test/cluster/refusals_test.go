@@ -33,7 +33,7 @@ func TestLateAdmissionsAreRefunded(t *testing.T) {
 					for range 10 {
 						ctx, cancel := context.WithTimeout(s.Context(), timeout)
 						if d, _ := asker.Take(ctx, rule, key, 25); d.Allowed {
-							s.Fatalf("%+v", d)
+							s.Fatalf("Take() = %+v, want no admission", d)
 						}
 						cancel()
 						least = min(least, owner.Left(rule, key))
@@ -74,7 +74,7 @@ func TestKnownDenialsOutlastAnOutage(t *testing.T) {
 				s.Net.Partition(sim.Hosts(s.Replicas[:2]), sim.Hosts(s.Replicas[2:]))
 				for _, key := range keys {
 					if d := asker.MustTake(rule, key, 2); d.Allowed || !d.Degraded {
-						t.Errorf("%s: %+v", key, d)
+						t.Errorf("Take(%q) = %+v, want a degraded denial", key, d)
 					}
 				}
 			})

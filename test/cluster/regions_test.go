@@ -54,7 +54,8 @@ func TestOneLimitForThreeRegions(t *testing.T) {
 			time.Sleep(10 * time.Microsecond)
 		}
 		burst.Wait()
-		if t.Logf("%d requests of the burst pass", passed.Load()); passed.Load() < 900 || passed.Load() > 1100 {
+		t.Logf("%d requests of the burst pass", passed.Load())
+		if passed.Load() < 900 || passed.Load() > 1100 {
 			t.Fail()
 		}
 	})

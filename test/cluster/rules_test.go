@@ -20,7 +20,7 @@ func TestManyRules(t *testing.T) {
 	for i := range 70_000 {
 		rule := bucket.MustRule(fmt.Sprint("tenant ", i), fmt.Sprint(i+1, "/day"))
 		if d, err := node.Take(t.Context(), rule, "alice", 1); err != nil || !d.Allowed || d.Degraded || d.Remaining != int64(i) {
-			t.Fatalf("rule %d: %+v, %v", i+1, d, err)
+			t.Fatalf("Take(rule %d) = %+v, %v; want allowed by the owner with %d remaining", i+1, d, err, i)
 		}
 	}
 }

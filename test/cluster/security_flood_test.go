@@ -34,14 +34,14 @@ func TestStrangersHoldConnections(t *testing.T) {
 		}
 		rule := bucket.MustRule("api", "10/hour")
 		if d := s.Replicas[0].MustTake(rule, victim.KeyOf(rule, 0), 1); !d.Allowed || d.Degraded {
-			s.Errorf("%+v", d)
+			s.Errorf("Take() = %+v, want allowed by the owner", d)
 		}
 		s.Start(1, secret(ours))
 		s.Settle()
 		for i, conn := range strangers {
 			_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 			if _, err := conn.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
-				s.Errorf("connection %d: %v", i, err)
+				s.Errorf("connection %d: Read() = %v, want the connection to be closed", i, err)
 			}
 			_ = conn.Close()
 		}
@@ -66,7 +66,7 @@ func TestFloodFillsTheQueue(t *testing.T) {
 						allowed.Add(1)
 					}
 					if took := time.Since(began); took > sim.RequestTimeout {
-						s.Errorf("a decision took %v", took)
+						s.Errorf("a decision took %v, want at most %v", took, sim.RequestTimeout)
 					}
 				})
 			}
@@ -79,7 +79,7 @@ func TestFloodFillsTheQueue(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if left := s.Replicas[1].Left(rule, key); left != 0 {
-			s.Errorf("%d tokens left", left)
+			s.Errorf("Left() = %d, want 0", left)
 		}
 	})
 }

@@ -172,7 +172,7 @@ func TestRecordedConnections(t *testing.T) {
 		for _, r := range s.Replicas {
 			counted += r.Status().Traffic.ConnectionsRejected
 			if left := r.Left(rule, s.Replicas[1].KeyOf(rule, 0)); left != 6 {
-				s.Errorf("%d tokens left", left)
+				s.Errorf("Left() = %d, want 6", left)
 			}
 		}
 		if counted != int64(rejected) {

@@ -128,7 +128,7 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 			c.MaxVersion, c.NextProtos = tt.version, []string{"h2"}
 			_, err = tls.Client(conn, c).Read(make([]byte, 1))
 			if (err == nil) != tt.answered {
-				s.Errorf("certificate %s, %s: %v", tt.name, tls.VersionName(tt.version), err)
+				s.Errorf("certificate %s, %s: Read() = %v, want success: %t", tt.name, tls.VersionName(tt.version), err, tt.answered)
 			}
 			_ = conn.Close()
 		}

@@ -55,7 +55,7 @@ func TestSettle(t *testing.T) {
 					d := asker.MustTake(rule, estimated, 500)
 					if _, err := asker.Adjust(s.Context(), rule, exact, cost); hasLog && cost > 0 {
 						if !errors.Is(err, bucket.ErrNoDebt) {
-							t.Errorf("%d tokens: %v", cost, err)
+							t.Errorf("Adjust(%d tokens) = %v, want ErrNoDebt", cost, err)
 						}
 						continue
 					}
@@ -108,7 +108,7 @@ func TestFreeRequestsLeaveNoDebt(t *testing.T) {
 				_, err3 := r.Settle(s.Context(), some.Receipt, 5)
 				_, err4 := r.Settle(s.Context(), waited.Receipt, 1)
 				if err := errors.Join(err, err2, err3, err4); err != nil || i > 2 && some.Receipt.Tokens() != 5 {
-					s.Fatalf("%v: %+v, %v", mode, some, err)
+					s.Fatalf("%v: TakeAtMost(5) = %+v, errors of all calls = %v; want no error, and a receipt for 5 tokens once the bucket is empty", mode, some, err)
 				}
 				if i > 10 {
 					r.MustRefund(some.Receipt)

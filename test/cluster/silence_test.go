@@ -90,7 +90,7 @@ func TestShortDeadlineGetsTheOwnersDecision(t *testing.T) {
 		ctx, cancel := context.WithTimeout(s.Context(), sim.RoundTrip+time.Microsecond)
 		defer cancel()
 		if d, err := s.Replicas[0].Take(ctx, rule, s.Replicas[1].KeyOf(rule, 0), 1); err != nil || d.Remaining != 9 || d.Degraded {
-			t.Errorf("%+v, %v", d, err)
+			t.Errorf("Take() = %+v, %v; want the owner's decision with 9 remaining", d, err)
 		}
 	})
 }
@@ -110,7 +110,7 @@ func TestShortDeadlinesDuringAnOutage(t *testing.T) {
 				continue
 			}
 			if took := time.Since(began); took < sim.RequestTimeout || !d.Degraded {
-				t.Errorf("after %v: %+v", took, d)
+				t.Errorf("decision after %v = %+v, want degraded after at least %v", took, d, sim.RequestTimeout)
 			}
 			return
 		}
@@ -147,7 +147,7 @@ func TestAskerStandsStill(t *testing.T) {
 						time.AfterFunc(5*time.Millisecond, s.Net.HealAll)
 					})}
 					if d, err := asker.Take(ctx, rule, key, 1); err != nil || !d.Allowed {
-						t.Errorf("%+v, %v", d, err)
+						t.Errorf("Take() = %+v, %v; want allowed", d, err)
 					}
 					time.Sleep(time.Second)
 					if left := asker.Left(rule, key); left != 9 {
@@ -185,7 +185,7 @@ func TestSettlementsDontHoldTheResponse(t *testing.T) {
 				}
 				began := time.Now()
 				if _, err := asker.Adjust(s.Context(), rule, key, 9); time.Since(began) > sim.RequestTimeout || err != nil {
-					t.Errorf("Adjust: %v after %v", err, time.Since(began))
+					t.Errorf("Adjust() = %v after %v, want nil within %v", err, time.Since(began), sim.RequestTimeout)
 				}
 			})
 		})
@@ -231,7 +231,7 @@ func TestDegradedChargeIsSettled(t *testing.T) {
 			s.Net.HealAll()
 			time.Sleep(wait)
 			if _, err := asker.Settle(s.Context(), d.Receipt, cost); err != nil || !d.Degraded {
-				t.Errorf("%+v, %v", d, err)
+				t.Errorf("Take() = %+v, Settle() = %v; want a degraded decision and no error", d, err)
 			}
 			time.Sleep(2 * time.Second)
 			if left := owner.Left(rule, key); left != 10-cost {
@@ -333,7 +333,7 @@ func TestStandbyPassesRequestsOn(t *testing.T) {
 			asker.MustTake(rule, key, 4)
 			owner.MustTake(rule, key, 3)
 			if d := asker.MustTake(rule, key, 1); !d.Allowed || d.Degraded || d.Remaining != 2 {
-				t.Errorf("%s: %+v", key, d)
+				t.Errorf("Take(%q) = %+v, want allowed by the owner with 2 remaining", key, d)
 			}
 		}
 	})

@@ -114,7 +114,7 @@ func TestSilentOwnersCostNoGoroutinePerKey(t *testing.T) {
 			most = max(most, runtime.NumGoroutine()-before)
 		}
 		if most > 50 {
-			t.Errorf("%d more goroutines", most)
+			t.Errorf("%d more goroutines, want at most 50", most)
 		}
 	})
 }

@@ -148,7 +148,7 @@ func TestSlackRefundsAtEveryStageOfTheReport(t *testing.T) {
 				time.Sleep(c.after)
 				settled, err := asker.Settle(s.Context(), d.Receipt, 2)
 				if !d.BySlack || d.Remaining != 0 || err != nil {
-					s.Fatalf("%+v, %v", d, err)
+					s.Fatalf("Take() = %+v, Settle() = %v; want BySlack with 0 remaining, and no error", d, err)
 				}
 				asker.MustRefund(settled.Receipt)
 				time.Sleep(time.Second)
@@ -206,7 +206,7 @@ func TestSlackIsReportedInOneFrameAndAtClose(t *testing.T) {
 		}
 		time.Sleep(300 * time.Millisecond)
 		if m := asker.Status(); m.Traffic.Frames.Count() != before+1 || m.Slack.Keys != 0 {
-			s.Errorf("%d frames, %+v", m.Traffic.Frames.Count()-before, m.Slack)
+			s.Errorf("sent %d frames, Slack = %+v; want 1 frame and no keys", m.Traffic.Frames.Count()-before, m.Slack)
 		}
 		key := owner.KeyOf(rule, 0)
 		asker.MustTake(rule, key, 7)
@@ -252,10 +252,10 @@ func TestTooLittleSlackIsLoggedOnce(t *testing.T) {
 			r.MustTake(bucket.MustRule("large", "10/second; slack 3"), fmt.Sprint(i), 1)
 		}
 		if n := strings.Count(r.Log.String(), "smaller than the number of replicas"); n != 1 || !r.Log.Has("rule=small") {
-			s.Errorf("%d warnings:\n%s", n, r.Log)
+			s.Errorf("logged %d warnings about too little slack, want 1, for the rule small:\n%s", n, r.Log)
 		}
 		if !strings.Contains(fmt.Sprint(r.Metrics().Decisions), bucket.PathSlack.String()) {
-			s.Errorf("%+v", r.Metrics().Decisions)
+			s.Errorf("Metrics().Decisions = %+v, want some with PathSlack", r.Metrics().Decisions)
 		}
 	})
 }

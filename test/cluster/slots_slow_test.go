@@ -64,7 +64,8 @@ func TestSlotsOnASlowNetwork(t *testing.T) {
 				}
 				time.Sleep(4 * time.Second)
 				cancel()
-				if waiting.Wait(); twice.Load() > 0 {
+				waiting.Wait()
+				if twice.Load() > 0 {
 					t.Errorf("%d of %d jobs have run twice", twice.Load(), jobs)
 				}
 			})

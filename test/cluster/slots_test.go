@@ -22,7 +22,7 @@ func acquire(s *sim.Cluster, rule *bucket.Rule, key string) (releases []func()) 
 	for i := 0; ; i++ {
 		release, d, err := s.Replicas[i%len(s.Replicas)].Acquire(s.Context(), rule, key)
 		if err != nil || d.Degraded {
-			s.Errorf("%s: %+v, %v", key, d, err)
+			s.Errorf("Acquire(%q) = %+v, %v; want the owner's decision", key, d, err)
 		}
 		if !d.Allowed {
 			return releases
@@ -51,7 +51,7 @@ func TestSlotsOutliveTheirOwner(t *testing.T) {
 				for i := range 12 {
 					key := fmt.Sprint("user ", i)
 					if keys[key] = acquire(s, rule, key); len(keys[key]) != 6 {
-						t.Errorf("%s has %d slots", key, len(keys[key]))
+						t.Errorf("%s acquired %d slots, want 6", key, len(keys[key]))
 					}
 				}
 				time.Sleep(time.Second)
@@ -238,7 +238,7 @@ func TestNoSlotsMeansNone(t *testing.T) {
 		_ = operator.Change(n, rule, "0 concurrent")
 		for _, when := range []string{"at the owner", "by the failure policy"} {
 			if _, d, err := n.Acquire(s.Context(), rule, "a"); d.Allowed || err != nil {
-				s.Errorf("%s: %+v, %v", when, d, err)
+				s.Errorf("%s: Acquire() = %+v, %v; want denied", when, d, err)
 			}
 			_ = n.Close()
 		}
@@ -264,7 +264,8 @@ func TestSlotsFollowThePolicyAfterACrash(t *testing.T) {
 					}
 				})
 			}
-			if callers.Wait(); int(running.Load()) != want[req] {
+			callers.Wait()
+			if int(running.Load()) != want[req] {
 				s.Errorf("%v: %d requests run, want %d", req.rule, running.Load(), want[req])
 			}
 		}
@@ -278,7 +279,7 @@ func TestReplicaWithoutTheOwnerHasAShareOfTheSlots(t *testing.T) {
 		s.Net.Cut(asker.Host, owner.Host)
 		for i, want := range []bool{true, true, false} {
 			if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed != want {
-				t.Errorf("request %d: %+v, %v", i+1, d, err)
+				t.Errorf("request %d: Acquire() = %+v, %v; want Allowed = %t", i+1, d, err, want)
 			}
 		}
 	})

@@ -160,7 +160,7 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 		time.Sleep(4 * sim.RequestTimeout) // so that the request needn't wait behind another frame
 		d, err := asker.Settle(ctx, receipt, 30)
 		if err != nil || !d.Degraded {
-			s.Errorf("%+v, %v", d, err)
+			s.Errorf("Settle() = %+v, %v; want degraded", d, err)
 		}
 		s.Net.SetLatency(time.Millisecond)
 		time.Sleep(2 * time.Second)

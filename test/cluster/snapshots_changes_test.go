@@ -46,7 +46,8 @@ func TestWritesFollowTheChanges(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		perMinute := (r.Metrics().Snapshots.SavedBytes - before) / minutes
-		if t.Logf("%.1f MB a minute; all buckets take %.1f MB", float64(perMinute)/1e6, float64(before)/1e6); perMinute > 10e6 {
+		t.Logf("%.1f MB a minute; all buckets take %.1f MB", float64(perMinute)/1e6, float64(before)/1e6)
+		if perMinute > 10e6 {
 			t.Fail()
 		}
 		time.Sleep(maxSaveDelay)

@@ -109,7 +109,7 @@ func TestLeaverWarnsOfSnapshotsThatStay(t *testing.T) {
 		s.Remove(leaves)
 		_ = leaves.Close()
 		if !leaves.Log.Has("old snapshots can't be deleted") {
-			t.Error(leaves.Log)
+			t.Errorf("the log has no warning that old snapshots can't be deleted:\n%s", leaves.Log)
 		}
 	})
 }

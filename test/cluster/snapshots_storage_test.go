@@ -129,7 +129,7 @@ func TestCloseSavesOrFails(t *testing.T) {
 					takeEach(s, keys, 10)
 				}
 				if err := closeAll(s); (err == nil) != tt.saves {
-					s.Errorf("Close returns %v", err)
+					s.Errorf("Close() = %v, want success: %t", err, tt.saves)
 				}
 
 				r := s.Start(1, saved(shared))[0]
@@ -172,7 +172,7 @@ func TestTroubleWithOneName(t *testing.T) {
 						return tt.trouble(ctx, method, name)
 					}})
 					if took := time.Since(began); took > tt.maxStart {
-						s.Errorf("Start took %v", took)
+						s.Errorf("Start took %v, want at most %v", took, tt.maxStart)
 					}
 					for i := range int64(5) {
 						time.Sleep(time.Minute)
@@ -185,7 +185,7 @@ func TestTroubleWithOneName(t *testing.T) {
 					storage.gone.Store(true) // like kill -9
 					_ = r.Close()
 					if files := shared.count(); files > tt.maxFiles {
-						s.Errorf("%d files", files)
+						s.Errorf("the storage holds %d files, want at most %d", files, tt.maxFiles)
 					}
 				}
 			})
@@ -223,7 +223,7 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 				time.Sleep(3*time.Minute + maxSaveDelay)
 			}
 			if found := warnings(r); found != nil {
-				s.Errorf("%q", found)
+				s.Errorf("warnings = %q, want none", found)
 			}
 		}
 		if err := closeAll(s); err != nil {
@@ -244,7 +244,7 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 		s.Settle()
 		wantEach(s, keys, 37)
 		if overrides := r.Overrides(); len(overrides) != 1 || overrides[0].By != "operator" {
-			s.Errorf("overrides: %+v", overrides)
+			s.Errorf("Overrides() = %+v, want one, by operator", overrides)
 		}
 		if unusable := r.Metrics().Snapshots.Unusable; unusable != int64(forged.count()) {
 			s.Errorf("%d of %d forged snapshots are unusable", unusable, forged.count())

@@ -138,7 +138,7 @@ func TestStandaloneReplicaKeepsQuotas(t *testing.T) {
 			wantLeft(s, r, monthly, "bob", 100)
 		}
 		if d := r.MustTake(monthly, "carol", 1); d.Allowed || d.RetryAfter > 57*time.Minute {
-			t.Errorf("a blocked key: %+v", d)
+			t.Errorf("Take(blocked key) = %+v, want denied with a RetryAfter of at most 57m", d)
 		}
 		time.Sleep(31 * 24 * time.Hour)
 		wantLeft(s, r, monthly, "alice", 100)
@@ -298,7 +298,7 @@ func TestOverridesOutliveRestartOfAll(t *testing.T) {
 			s.Settle()
 			for _, r := range s.Replicas {
 				if len(r.Overrides()) != 1 {
-					t.Errorf("%s has the overrides %+v", r.Name(), r.Overrides())
+					t.Errorf("%s: Overrides() = %+v, want one", r.Name(), r.Overrides())
 				}
 			}
 		}

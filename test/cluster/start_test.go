@@ -37,7 +37,7 @@ func TestRequestsBeforeTheReplicaIsReady(t *testing.T) {
 				s.Add(r)
 				for i := range 8 {
 					if d := r.MustTake(rule, "alice", 1); d.Allowed != (i < 5) || !d.Degraded {
-						t.Errorf("request %d: %+v", i+1, d)
+						t.Errorf("request %d: Take() = %+v, want degraded with Allowed = %t", i+1, d, i < 5)
 					}
 				}
 				d := r.MustTake(rule, "bob", 3)
@@ -67,7 +67,7 @@ func TestFailurePoliciesBeforeTheReplicaIsReady(t *testing.T) {
 			rule := bucket.MustRule(policy.String(), "5/hour", bucket.WithFailurePolicy(policy))
 			for range 6 {
 				if d := r.MustTake(rule, "alice", 1); d.Allowed != (policy == bucket.Allow) || !d.Degraded {
-					t.Errorf("%v: %+v", policy, d)
+					t.Errorf("policy %v: Take() = %+v, want a degraded decision that follows the policy", policy, d)
 				}
 			}
 		}
@@ -89,21 +89,21 @@ func TestWaitReady(t *testing.T) {
 			s.Seeds = tt.seeds
 			began := time.Now()
 			if err := s.Start(1)[0].WaitReady(s.Context()); err != nil {
-				t.Errorf("%s: %v", tt.name, err)
+				t.Errorf("%s: WaitReady() = %v, want nil", tt.name, err)
 			}
 			if took := time.Since(began); took < tt.min || took > tt.max {
-				t.Errorf("%s: ready after %v", tt.name, took)
+				t.Errorf("%s: ready after %v, want %v to %v", tt.name, took, tt.min, tt.max)
 			}
 		}
 		r := s.Start(1)[0]
 		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
 		defer cancel()
 		if err := r.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("within a second: %v", err)
+			t.Errorf("WaitReady(1s timeout) = %v, want context.DeadlineExceeded", err)
 		}
 		s.Leave(r)
 		if err := r.WaitReady(s.Context()); !errors.Is(err, bucket.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("WaitReady() after Close = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 		s.Seeds = []string{"10.0.0.99" + sim.GossipPort}
 		r, rule := s.Start(1)[0], bucket.MustRule("llm", "100/day")
 		if d, err := r.Settle(s.Context(), r.MustTake(rule, "alice", 1).Receipt, 150); err != nil || !d.Allowed || !d.Degraded {
-			t.Errorf("Settle: %+v, %v", d, err)
+			t.Errorf("Settle() = %+v, %v; want allowed and degraded", d, err)
 		}
 		if d := r.MustTake(rule, "alice", 1); d.Allowed || !d.Degraded {
 			t.Errorf("after a cost of 150: %+v", d)
@@ -287,7 +287,7 @@ func TestBrokenReplicasKeepNoNewOneFromGettingReady(t *testing.T) {
 					ctx, cancel := context.WithTimeout(s.Context(), 45*time.Second)
 					defer cancel()
 					if err := repaired.WaitReady(ctx); err != nil {
-						s.Errorf("%v\n%s", err, repaired.Log)
+						s.Errorf("WaitReady() = %v, want nil; log:\n%s", err, repaired.Log)
 					}
 				})
 			})

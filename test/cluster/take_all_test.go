@@ -29,7 +29,7 @@ func TestNoReceiptsAfterADeniedTakeAll(t *testing.T) {
 		time.Sleep(time.Second)
 		all, err := r.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: "a", Tokens: 1}, {Rule: rule, Key: "b", Tokens: 11}})
 		if err != nil || all[0].Receipt != (bucket.Receipt{}) || all[0].Remaining != 10 {
-			t.Errorf("%+v, %v", all[0], err)
+			t.Errorf("TakeAll()[0] = %+v, %v; want no receipt and 10 remaining", all[0], err)
 		}
 	})
 }

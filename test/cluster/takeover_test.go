@@ -117,7 +117,7 @@ func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []loadRequest)
 		for _, req := range usedUp {
 			wg.Go(func() {
 				if d := asker.MustTake(req.rule, req.key, 1); d.Allowed || d.Degraded {
-					s.Errorf("%s at %s: %+v", req.key, asker.Name(), d)
+					s.Errorf("Take(%q) at %s = %+v, want denied by the owner", req.key, asker.Name(), d)
 				}
 			})
 		}

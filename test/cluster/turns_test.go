@@ -41,7 +41,7 @@ func (q *queue) arrive(r *sim.Replica, isRefused bool) context.CancelFunc {
 		switch {
 		case errors.Is(err, context.Canceled):
 		case err != nil || d.Degraded:
-			q.s.Errorf("Wait: %+v, %v", d, err)
+			q.s.Errorf("Wait() = %+v, %v; want the owner's decision", d, err)
 		case isRefused:
 			r.MustRefund(d.Receipt)
 		default:
@@ -60,7 +60,7 @@ func (q *queue) check(most int, span time.Duration) {
 	q.Wait()
 	for i := most; i < len(q.turns); i++ {
 		if q.turns[i]-q.turns[i-most] < span-2*sim.RoundTrip {
-			q.s.Fatalf("%d turns within %v: %v", most+1, span, q.turns[i-most:i+1])
+			q.s.Fatalf("%d turns within %v: %v; want at most %d", most+1, span, q.turns[i-most:i+1], most)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestTurnsAfterABlock(t *testing.T) {
 		}
 		q.Wait()
 		if got := fmt.Sprint(q.turns); got != "[0s 4s 5s 6s 7s 8s 9s 10s]" {
-			t.Errorf("turns at %s", got)
+			t.Errorf("turns = %s, want [0s 4s 5s 6s 7s 8s 9s 10s]", got)
 		}
 	})
 }
@@ -185,7 +185,7 @@ func TestCancelledQueueLeavesNothing(t *testing.T) {
 				q.arrive(s.Any(), false)
 				q.Wait()
 				if len(q.turns) != 3 || q.turns[2] > 2*time.Minute+time.Second {
-					t.Errorf("turns at %v", q.turns)
+					t.Errorf("turns = %v, want 3 within 2m1s", q.turns)
 				}
 			})
 		})
@@ -232,7 +232,7 @@ func TestCloseEndsEveryWait(t *testing.T) {
 				}
 				<-closed
 				if err := wait(); !errors.Is(err, bucket.ErrClosed) {
-					t.Errorf("after Close: %v", err)
+					t.Errorf("wait() after Close = %v, want ErrClosed", err)
 				}
 			})
 		})

@@ -20,10 +20,10 @@ func TestUnreadableRuleAffectsOnlyItsRequests(t *testing.T) {
 		unreadableKey, otherKey := owner.KeyOf(unreadable, 0), owner.KeyOf(other, 0)
 		for range 50 {
 			if d := asker.MustTake(unreadable, unreadableKey, 1); !d.Degraded {
-				s.Fatalf("the unreadable rule: %+v", d)
+				s.Fatalf("Take(unreadable rule) = %+v, want degraded", d)
 			}
 			if d := asker.MustTake(other, otherKey, 1); d.Degraded {
-				s.Fatalf("the other rule: %+v", d)
+				s.Fatalf("Take(other rule) = %+v, want the owner's decision", d)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -90,12 +90,12 @@ func TestUsageWithoutTheOwner(t *testing.T) {
 		time.Sleep(time.Second)
 		s.Net.Cut(owner.Host, standby.Host)
 		if u := mustUsage(s, standby, rule, key); !u.Degraded || u.Limits[0].Used != 4 || u.Limits[1].Used != 4 {
-			t.Errorf("%+v", u)
+			t.Errorf("Usage() = %+v, want degraded with 4 used under both limits", u)
 		}
 		s.Calm()
 		time.Sleep(2 * time.Second)
 		if u := mustUsage(s, standby, rule, key); u.Degraded || u.Limits[1].Used != 4 {
-			t.Errorf("afterwards: %+v", u)
+			t.Errorf("Usage() after healing = %+v, want the owner's answer with 4 used", u)
 		}
 
 		s.Start(1)
@@ -108,7 +108,7 @@ func TestUsageWithoutTheOwner(t *testing.T) {
 			case errors.Is(err, bucket.ErrNoOwner):
 				failures++
 			case err != nil || !u.Degraded:
-				t.Errorf("%+v, %v", u, err)
+				t.Errorf("Usage() = %+v, %v; want degraded or ErrNoOwner", u, err)
 			}
 		}
 		if failures == 0 {
@@ -174,16 +174,16 @@ func TestDenialsSayWhy(t *testing.T) {
 		owner.MustTake(rule, newKey, 1)
 		want(rule, newKey, bucket.BySharedBucket)
 		if u := mustUsage(s, other, rule, newKey); !u.Shared {
-			t.Errorf("%+v", u)
+			t.Errorf("Usage() = %+v, want Shared", u)
 		}
 
 		jobs := bucket.MustRule("jobs", "0 concurrent")
 		if _, d, _ := other.Acquire(s.Context(), jobs, owner.KeyOf(jobs, 0)); d.Reason != bucket.ByLimit {
-			t.Errorf("a slot: %+v", d)
+			t.Errorf("Acquire() = %+v, want the reason ByLimit", d)
 		}
 		s.Leave(other)
 		if d := other.MustTake(rule, "late", 1); d.Reason != bucket.ByPolicy {
-			t.Errorf("after Close: %+v", d)
+			t.Errorf("Take() after Close = %+v, want the reason ByPolicy", d)
 		}
 	})
 }

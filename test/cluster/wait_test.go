@@ -28,7 +28,7 @@ func wait(s *sim.Cluster, rule *bucket.Rule, key string, replicas []*sim.Replica
 		w.Go(func() {
 			for time.Now().Before(until) {
 				if d, err := r.Wait(s.Context(), rule, key, 1); err != nil || d.Degraded {
-					s.Errorf("%s: Wait: %+v, %v", r.Name(), d, err)
+					s.Errorf("%s: Wait() = %+v, %v; want the owner's decision", r.Name(), d, err)
 					return
 				}
 				w.mu.Lock()
@@ -147,7 +147,7 @@ func TestWaitWithLowPriority(t *testing.T) {
 			asked := time.Now()
 			d, err := s.Replicas[0].Wait(s.Context(), rule, key, 1)
 			if waited := time.Since(asked); err != nil || waited > 2*sim.RoundTrip || d.Remaining < 4 {
-				t.Errorf("after %v: %+v, %v", waited, d, err)
+				t.Errorf("Wait() = %+v, %v after %v; want at least 4 remaining within two round trips", d, err, waited)
 			}
 		}
 		exports.Wait()
@@ -171,11 +171,11 @@ func TestTurnsUnderSeveralLimits(t *testing.T) {
 				turns := w.all()
 				for i := range turns[most:] {
 					if d := turns[i+most].Sub(turns[i]); d < time.Second/2 {
-						t.Fatalf("%d turns in %v", most+1, d)
+						t.Fatalf("%d turns took %v, want at least 500ms", most+1, d)
 					}
 				}
 				if len(turns) < 50 {
-					t.Errorf("%d turns in 130 s", len(turns))
+					t.Errorf("%d turns in 130 s, want at least 50", len(turns))
 				}
 			})
 		})
@@ -192,7 +192,8 @@ func TestWaitersNoticeChanges(t *testing.T) {
 			"the end of a block": func() error { return r.Block(s.Context(), rule, "blocked", 0) },
 		} {
 			key := "a"
-			if r.MustTake(rule, key, 1); name == "the end of a block" {
+			r.MustTake(rule, key, 1)
+			if name == "the end of a block" {
 				key = "blocked"
 			}
 			if err := r.Block(s.Context(), rule, "blocked", time.Hour); err != nil {
@@ -206,7 +207,7 @@ func TestWaitersNoticeChanges(t *testing.T) {
 			})
 			_, err := r.Wait(s.Context(), rule, key, 1)
 			if waited := time.Since(began); err != nil || waited < 10*time.Second || waited > 11*time.Second {
-				t.Errorf("%s after 10 s: waited %v, %v", name, waited, err)
+				t.Errorf("%s after 10 s: Wait() = %v after %v, want nil after 10 to 11 s", name, err, waited)
 			}
 			if m := r.Metrics().Decisions; len(m) > 0 && m[len(m)-1].Outcome == cluster.Denied {
 				t.Errorf("%s: a caller that waits counts as denied: %+v", name, m)
@@ -228,7 +229,7 @@ func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
 		time.AfterFunc(time.Millisecond, func() { _ = operator.Change(asker.Node, rule, "mode off") })
 		began := time.Now()
 		if _, err := asker.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {
-			t.Errorf("waited %v, %v", time.Since(began), err)
+			t.Errorf("Wait() = %v after %v, want nil within 1s", err, time.Since(began))
 		}
 	})
 }
@@ -252,7 +253,7 @@ func TestLateTurnIsRefusedAtOnce(t *testing.T) {
 			_, err := n.Wait(c.ctx, rule, "a", 1)
 			usage, _ := n.Usage(s.Context(), rule, "a")
 			if !errors.Is(err, c.err) || time.Since(began) > 0 || usage.Limits[0].Used != 1 {
-				s.Errorf("%s: %v after %v, %+v", c.text, err, time.Since(began), usage.Limits)
+				s.Errorf("%s: Wait() = %v after %v with usage %+v, want %v at once with 1 used", c.text, err, time.Since(began), usage.Limits, c.err)
 			}
 		}
 	})

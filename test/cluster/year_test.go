@@ -59,7 +59,7 @@ func TestAYearOfQuotas(t *testing.T) {
 				cost := 1 + s.Random.Int64N(c.quota/2)
 				d := s.Any().MustTake(ruleOf(c), c.name, cost)
 				if d.Allowed != (c.used+cost <= c.quota) || d.Degraded {
-					t.Fatalf("%v: %d tokens for %+v: %+v", time.Now(), cost, *c, d)
+					t.Fatalf("%v: Take(%d tokens) for %+v = %+v, want the owner's decision with Allowed = %t", time.Now(), cost, *c, d, c.used+cost <= c.quota)
 				}
 				if d.Allowed {
 					c.used += cost

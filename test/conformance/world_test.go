@@ -197,7 +197,8 @@ func (w *world) expectAtOnce(r request, want string) {
 		wg.Go(func() { got[i], _ = w.send(r) })
 	}
 	wg.Wait()
-	if slices.Sort(got); strings.Join(got, " ") != want {
+	slices.Sort(got)
+	if strings.Join(got, " ") != want {
 		w.Errorf("%+v:\n got %s\nwant %s", r, strings.Join(got, " "), want)
 	}
 }

@@ -81,7 +81,7 @@ func TestDocsHaveValidLimits(t *testing.T) {
 	inDocs(t, "(?m)^\\| (`\\d.*?`) \\|", 10, func(page, cell string) {
 		for limits := range strings.SplitSeq(cell, ", ") {
 			if _, err := bucket.ParseRule("docs", strings.Trim(limits, "`")); err != nil {
-				t.Errorf("%s: %v", page, err)
+				t.Errorf("%s: ParseRule(%s): %v", page, limits, err)
 			}
 		}
 	})
@@ -102,7 +102,7 @@ func TestDocsKnowTheFirstMinutes(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 			if got := fmt.Sprint(passed[0], " | ", passed[1]); got != want {
-				s.Errorf("%s: %s: %s, not %s", page, text, got, want)
+				s.Errorf("%s: %s admits %s in the first two minutes, want %s", page, text, got, want)
 			}
 		})
 	})
@@ -124,7 +124,7 @@ func TestDocsHaveValidLinks(t *testing.T) {
 			file = page
 		}
 		if _, err := os.Stat(file); err != nil {
-			t.Errorf("%s: %v", page, err)
+			t.Errorf("%s: broken link: %v", page, err)
 		}
 		if heading == "" {
 			return
@@ -151,7 +151,7 @@ func TestDocsHaveValidCommands(t *testing.T) {
 			case program != "" && word[0] == '-' && !strings.Contains(program, strconv.Quote(word[1:])):
 				t.Errorf("%s: %s: there is no flag %s", page, line, word)
 			case isPath.MatchString(word) && previous != ">" && err != nil:
-				t.Errorf("%s: %s: %v", page, line, err)
+				t.Errorf("%s: %s: invalid path: %v", page, line, err)
 			case previous == "cd":
 				dir = path
 			case previous == "run":

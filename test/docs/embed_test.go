@@ -20,7 +20,7 @@ func TestEmbed(t *testing.T) {
 		list := exec.Command("go", append([]string{"list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}"}, packages...)...)
 		out, err := list.Output()
 		if err != nil {
-			t.Fatalf("%v: %v", list, err)
+			t.Fatalf("running %v: %v", list, err)
 		}
 		return strings.Fields(string(out))
 	}
@@ -50,7 +50,7 @@ func TestNothingIsServedByDefault(t *testing.T) {
 		w := httptest.NewRecorder()
 		http.DefaultServeMux.ServeHTTP(w, r)
 		if w.Code < 400 {
-			t.Errorf("%s: %d", path, w.Code)
+			t.Errorf("GET %s = %d, want an error status", path, w.Code)
 		}
 	}
 }

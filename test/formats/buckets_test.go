@@ -72,7 +72,7 @@ func TestGoldenRules(t *testing.T) {
 		golden.Same(t, sample.name+".ids.txt", ids)
 		decoded, err := limit.DecodeRule(golden.Same(t, sample.name+".rule.v1.bin", []byte(rule.Encoded)))
 		if err != nil {
-			t.Fatalf("%s: %v", sample.name, err)
+			t.Fatalf("DecodeRule(%s): %v", sample.name, err)
 		}
 		isSame := func(a, b limit.Part) bool { return a.ID == b.ID && a.Spec == b.Spec && a.Kept == b.Kept }
 		if !slices.EqualFunc(decoded.Parts, rule.Parts, isSame) || decoded.Penalties != rule.Penalties {
@@ -99,7 +99,7 @@ func TestGoldenBuckets(t *testing.T) {
 		const uptime = 1000 * time.Hour
 		reader := store.New(store.Config{Epoch: midnight.Add(sampleTime - uptime).UnixNano()})
 		if err := reader.Replace(partition, packed, true, clock.Instant(uptime)); err != nil {
-			t.Fatalf("%s: %v", sample.name, err)
+			t.Fatalf("Replace(%s): %v", sample.name, err)
 		}
 		if v := decide(reader, store.Peek, 0, uptime); v.Remaining != sample.remaining || v.ResetAfter.Round(time.Second).String() != sample.reset {
 			t.Errorf("%s: %d left and full after %v, want %d and %s", sample.name, v.Remaining, v.ResetAfter, sample.remaining, sample.reset)

@@ -38,7 +38,7 @@ func TestGoldenSnapshot(t *testing.T) {
 			t.Errorf("the blocked key has %+v, %v", usage, err)
 		}
 		if all := node.Overrides(); len(all) != 1 || all[0].Note != "a note" || all[0].By != "operator" {
-			t.Errorf("the overrides are %+v", all)
+			t.Errorf("Overrides() = %+v, want one, by operator and with its note", all)
 		}
 		if limits := node.InForce(login, "bob").Limits(); limits[0].Count != 2 {
 			t.Errorf("the changed rule has %v", limits)

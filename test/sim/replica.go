@@ -89,7 +89,7 @@ func (r *Replica) Left(rule *bucket.Rule, key string) int64 {
 	r.sim.Helper()
 	d, err := r.Peek(r.sim.Context(), rule, key, 0)
 	if err != nil || d.Degraded {
-		r.sim.Errorf("%s: Peek: %+v, %v", r.Name(), d, err)
+		r.sim.Errorf("%s: Peek(%q) = %+v, %v; want the owner's decision", r.Name(), key, d, err)
 	}
 	return d.Remaining
 }

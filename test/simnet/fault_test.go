@@ -25,10 +25,10 @@ func TestKillResetsStreamsAndRefusesDials(t *testing.T) {
 		took(t, latency, func() { hear(t, c, "dying") })
 		for _, c := range []net.Conn{c, waiting} {
 			if err := readErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read: %v", err)
+				t.Errorf("Read() = %v, want ECONNRESET", err)
 			}
 			if err := writeErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("write: %v", err)
+				t.Errorf("Write() = %v, want ECONNRESET", err)
 			}
 		}
 		_, accept := l.Accept()
@@ -39,7 +39,7 @@ func TestKillResetsStreamsAndRefusesDials(t *testing.T) {
 		}
 		took(t, 2*latency, func() {
 			if _, err := a.Dial(t.Context(), "10.0.0.2:7000"); !errors.Is(err, syscall.ECONNREFUSED) {
-				t.Errorf("dial: %v", err)
+				t.Errorf("Dial() = %v, want ECONNREFUSED", err)
 			}
 		})
 		if _, err := b.Dial(t.Context(), "10.0.0.1:1"); !errors.Is(err, syscall.ENETDOWN) {
@@ -60,7 +60,7 @@ func TestKillEndsADialUnderWay(t *testing.T) {
 		n.Cut(a, b)
 		time.AfterFunc(time.Second, a.Kill)
 		if _, err := a.Dial(t.Context(), "10.0.0.2:7000"); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("dial: %v", err)
+			t.Errorf("Dial() = %v, want net.ErrClosed", err)
 		}
 	})
 }
@@ -85,7 +85,7 @@ func TestCrashIsSilent(t *testing.T) {
 			took(t, time.Hour, func() {
 				_, err := dial(within(t, time.Hour))
 				if e, timeout := err.(net.Error); !timeout || !e.Timeout() || !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("dial: %v", err)
+					t.Errorf("Dial() = %v, want a timeout that wraps context.DeadlineExceeded", err)
 				}
 			})
 		}
@@ -93,7 +93,7 @@ func TestCrashIsSilent(t *testing.T) {
 			t.Error("asking for a crashed host gave another one")
 		}
 		if _, err := b.Listen(":1"); !errors.Is(err, syscall.ENETDOWN) {
-			t.Errorf("listen: %v", err)
+			t.Errorf("Listen() = %v, want ENETDOWN", err)
 		}
 		b.Restart()
 		if _, err := old.Accept(); !errors.Is(err, net.ErrClosed) {
@@ -133,7 +133,7 @@ func TestAStreamOfAnEarlierLifeIsResetByTheFirstWrite(t *testing.T) {
 		say(t, c, "are you there?")
 		took(t, 2*latency, func() {
 			if err := readErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read: %v", err)
+				t.Errorf("Read() = %v, want ECONNRESET", err)
 			}
 		})
 	})
@@ -145,7 +145,7 @@ func TestRestartOfAHostThatIsUpResetsItsStreams(t *testing.T) {
 		b.Restart()
 		took(t, latency, func() {
 			if err := readErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read: %v", err)
+				t.Errorf("Read() = %v, want ECONNRESET", err)
 			}
 		})
 		listen(t, b, ":7000")
@@ -221,7 +221,7 @@ func TestAWriterHeldByACutKeepsItsDeadline(t *testing.T) {
 		ok(t, c.SetDeadline(time.Now().Add(time.Second)))
 		took(t, time.Second, func() {
 			if _, err := c.Write(make([]byte, 1<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("write: %v", err)
+				t.Errorf("Write() = %v, want os.ErrDeadlineExceeded", err)
 			}
 		})
 	})

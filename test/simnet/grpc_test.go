@@ -99,7 +99,7 @@ func TestGRPCEcho(t *testing.T) {
 		})
 		ok(t, s.CloseSend())
 		if err := s.RecvMsg(new(wrapperspb.StringValue)); err != io.EOF {
-			t.Errorf("the end: %v", err)
+			t.Errorf("RecvMsg() after CloseSend = %v, want io.EOF", err)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func TestGRPCReconnectsAfterKillAndRestart(t *testing.T) {
 		b.Kill()
 		took(t, latency, func() {
 			if err := s.RecvMsg(new(wrapperspb.StringValue)); status.Code(err) != codes.Unavailable {
-				t.Errorf("after the kill: %v", err)
+				t.Errorf("RecvMsg() after the kill = %v, want Unavailable", err)
 			}
 		})
 		old.Stop()

@@ -19,10 +19,10 @@ func TestResetBreaksWhatIsOpen(t *testing.T) {
 		n.Reset(a, b)
 		for _, c := range []net.Conn{c, s, back, again} {
 			if err := readErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read: %v", err)
+				t.Errorf("Read() = %v, want ECONNRESET", err)
 			}
 			if err := writeErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("write: %v", err)
+				t.Errorf("Write() = %v, want ECONNRESET", err)
 			}
 		}
 		say(t, other, "whole")
@@ -50,7 +50,7 @@ func TestMuteSparesOpenStreams(t *testing.T) {
 		ok(t, err)
 		opened.Close()
 		if got := to.close(); len(got) != 1 || got[0] != "healed" {
-			t.Errorf("got %q", got)
+			t.Errorf("received packets %q, want only the one sent after healing", got)
 		}
 	})
 }
@@ -63,7 +63,7 @@ func TestHushSparesPackets(t *testing.T) {
 		from.send("gossip", b)
 		time.Sleep(2 * latency)
 		if got := to.close(); len(got) != 1 {
-			t.Errorf("got %q", got)
+			t.Errorf("received packets %q, want one", got)
 		}
 		say(t, c, "requests")
 		silent(t, s)

@@ -64,7 +64,7 @@ func TestPacketsArriveAfterTheLatencyOrNever(t *testing.T) {
 		size, sender, err := to.ReadFrom(buf)
 		ok(t, err)
 		if string(buf[:size]) != "ping" || sender.String() != "10.0.0.1:7946" || time.Since(sent) != latency {
-			t.Errorf("got %q from %v after %v", buf[:size], sender, time.Since(sent))
+			t.Errorf("ReadFrom() = %q from %v after %v, want ping from 10.0.0.1:7946 after %v", buf[:size], sender, time.Since(sent), latency)
 		}
 		lost := func(before func()) {
 			from.send("lost", b) // under way
@@ -78,7 +78,7 @@ func TestPacketsArriveAfterTheLatencyOrNever(t *testing.T) {
 		b.Restart() // to belongs to the program before
 		lost(func() {})
 		if got := to.close(); got != nil {
-			t.Errorf("got %q", got)
+			t.Errorf("received packets %q, want none", got)
 		}
 		if _, err := to.WriteTo(buf, from.LocalAddr()); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("the program before the restart sends: %v", err)
@@ -94,7 +94,7 @@ func TestAFullQueueDropsPackets(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if n := len(to.close()); n != 1024 {
-			t.Errorf("%d packets wait", n)
+			t.Errorf("%d packets were queued, want 1024", n)
 		}
 		if _, err := from.WriteTo(make([]byte, 1<<16), to.LocalAddr()); err == nil {
 			t.Error("a packet of 64 KiB was sent")

@@ -46,7 +46,7 @@ func TestEchoTakesExactlyARoundTrip(t *testing.T) {
 		addr := func(a net.Addr) string { return a.(*net.TCPAddr).String() }
 		if addr(c.LocalAddr()) != addr(server.RemoteAddr()) || addr(c.RemoteAddr()) != "10.0.0.2:7000" ||
 			addr(server.LocalAddr()) != "10.0.0.2:7000" || a.Addr() != "10.0.0.1" {
-			t.Errorf("addresses: %v %v, %v %v", c.LocalAddr(), c.RemoteAddr(), server.LocalAddr(), server.RemoteAddr())
+			t.Errorf("local and remote addresses = %v, %v at the client and %v, %v at the server; want matching ends, from 10.0.0.1 to 10.0.0.2:7000", c.LocalAddr(), c.RemoteAddr(), server.LocalAddr(), server.RemoteAddr())
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestCloseFreesAWriterWhoseBytesNobodyWillRead(t *testing.T) {
 		time.AfterFunc(time.Second, func() { s.Close() })
 		took(t, time.Second+latency, func() {
 			if _, err := c.Write(make([]byte, 1<<20)); !errors.Is(err, syscall.EPIPE) {
-				t.Errorf("write: %v", err)
+				t.Errorf("Write() = %v, want EPIPE", err)
 			}
 		})
 	})
@@ -114,7 +114,7 @@ func TestDeadlines(t *testing.T) {
 		ok(t, c.SetReadDeadline(time.Now().Add(time.Second)))
 		took(t, time.Second, func() {
 			if err := readErr(c); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("read: %v", err)
+				t.Errorf("Read() = %v, want os.ErrDeadlineExceeded", err)
 			}
 		})
 		ok(t, c.SetReadDeadline(time.Time{}))
@@ -125,7 +125,7 @@ func TestDeadlines(t *testing.T) {
 		took(t, time.Second, func() {
 			n, err := c.Write(make([]byte, 1<<20))
 			if !errors.Is(err, os.ErrDeadlineExceeded) || n != 256<<10 {
-				t.Errorf("wrote %d, %v", n, err)
+				t.Errorf("Write(1 MiB) = %d, %v; want 256 KiB and os.ErrDeadlineExceeded", n, err)
 			}
 		})
 		time.AfterFunc(time.Minute, func() { c.SetDeadline(time.Unix(1, 0)) }) // interrupts, as net/http does
@@ -231,7 +231,7 @@ func TestAListenerThatClosesWhileAStreamOpens(t *testing.T) {
 		ok(t, l.Close())
 		took(t, 2*latency, func() {
 			if err := readErr(c); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read: %v", err)
+				t.Errorf("Read() = %v, want ECONNRESET", err)
 			}
 		})
 	})
@@ -242,11 +242,11 @@ func TestADialGivenUpHalfwayIsNeverAccepted(t *testing.T) {
 		l := listen(t, b, ":7000")
 		_, err := a.Dial(within(t, latency*3/2), "10.0.0.2:7000")
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("dial: %v", err)
+			t.Errorf("Dial() = %v, want context.DeadlineExceeded", err)
 		}
 		time.AfterFunc(time.Minute, func() { l.Close() })
 		if c, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accepted %v, %v", c, err)
+			t.Errorf("Accept() = %v, %v; want net.ErrClosed", c, err)
 		}
 	})
 }
@@ -271,7 +271,7 @@ func TestOutsideABubble(t *testing.T) {
 	say(t, c, "held")
 	ok(t, s.SetReadDeadline(time.Now().Add(20*time.Millisecond)))
 	if err := readErr(s); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("through a cut: %v", err)
+		t.Errorf("Read() through a cut = %v, want os.ErrDeadlineExceeded", err)
 	}
 	ok(t, s.SetReadDeadline(time.Now().Add(10*time.Second)))
 	n.Heal(a, b)

@@ -36,7 +36,8 @@ func (h *Host) newStreamLocked(to netip.AddrPort) *conn {
 		dst.state = crashed
 	}
 	local, remote := h.tcpAddr(h.ephemeral), dst.tcpAddr(to.Port())
-	if h.ephemeral++; h.ephemeral == 0 {
+	h.ephemeral++
+	if h.ephemeral == 0 {
 		h.ephemeral = firstEphemeral
 	}
 	c := &conn{host: h, local: local, remote: remote, cond: sync.NewCond(&h.net.mu)}

@@ -21,7 +21,7 @@ func ExampleEmbedded() {
 func TestEmbeddedEqualsTable(t *testing.T) {
 	names, err := Embedded(t.Context())
 	if err != nil || !slices.IsSorted(names) {
-		t.Fatal(names, err)
+		t.Fatalf("Embedded() = %q, %v; want sorted names", names, err)
 	}
 	script, err := os.ReadFile("continents.sql")
 	if err != nil {
@@ -38,9 +38,9 @@ func TestOpenErrors(t *testing.T) {
 		db, err := Open(dsn, slog.New(slog.DiscardHandler))
 		if err == nil {
 			db.Close()
-			t.Errorf("%q: no error", dsn)
+			t.Errorf("Open(%q) succeeded, want an error", dsn)
 		} else if strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "want user:password@") {
-			t.Errorf("%q: %v", dsn, err)
+			t.Errorf("Open(%q) = %v, want an error that shows the syntax but not the password", dsn, err)
 		}
 	}
 }
@@ -52,7 +52,7 @@ func TestUnreachableDatabase(t *testing.T) {
 	}
 	for range 3 {
 		if names, err := db.List(t.Context()); err == nil || strings.Contains(err.Error(), "hunter2") || names != nil {
-			t.Errorf("%v, %v", names, err)
+			t.Errorf("List() = %v, %v; want no names, and an error without the password", names, err)
 		}
 	}
 	if err := db.Close(); err != nil {
@@ -75,6 +75,6 @@ func TestSilentDatabase(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if names, err := db.List(ctx); err == nil {
-		t.Errorf("%v", names)
+		t.Errorf("List(canceled context) = %v, want an error", names)
 	}
 }

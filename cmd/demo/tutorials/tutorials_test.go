@@ -102,7 +102,7 @@ func TestSimultaneousRequests(t *testing.T) {
 	}
 	all.Wait()
 	if codes[200] != 5 || codes[429] != 45 {
-		t.Error(codes)
+		t.Errorf("status counts = %v, want map[200:5 429:45]", codes)
 	}
 }
 
@@ -111,6 +111,6 @@ func TestDatabaseError(t *testing.T) {
 	get := newServices(t, func(context.Context) ([]string, error) { return nil, errors.New("10.1.2.3 rejects root") })
 	w := get("/continents", "ann")
 	if w.Code != http.StatusServiceUnavailable || w.Body.String() != "The continents can't be read at the moment.\n" {
-		t.Errorf("%d %q", w.Code, w.Body)
+		t.Errorf("GET /continents = %d %q, want 503 with the generic message", w.Code, w.Body)
 	}
 }

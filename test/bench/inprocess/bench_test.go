@@ -38,7 +38,7 @@ func measure(b *testing.B, open func() take, names, shuffled []string) {
 	first := open()
 	for _, name := range names {
 		if !first(name) {
-			b.Fatal("denied")
+			b.Fatalf("take(%q) = false, want true", name)
 		}
 	}
 	memory = liveMemory() - memory
@@ -52,12 +52,13 @@ func measure(b *testing.B, open func() take, names, shuffled []string) {
 			if !take(shuffled[i]) {
 				denied++
 			}
-			if i++; i == len(shuffled) {
+			i++
+			if i == len(shuffled) {
 				i = 0
 			}
 		}
 		if denied > 0 {
-			b.Errorf("%d denied", denied)
+			b.Errorf("%d requests were denied, want 0", denied)
 		}
 	})
 	b.ReportMetric(float64(cpuTime()-began)/float64(b.N), "cpu-ns/op")
@@ -90,7 +91,7 @@ func TestEverySystemAllows(t *testing.T) {
 			take := s.open(b)()
 			for i := range 100 {
 				if !take(strconv.Itoa(i % 7)) {
-					b.Fatal("denied")
+					b.Fatalf("take(%d) = false, want true", i%7)
 				}
 			}
 		}); r.N == 0 {

@@ -54,7 +54,7 @@ func TestSupportTeam(t *testing.T) {
 		t.Helper()
 		d, err := nodes[replica].Take(t.Context(), rule, key, tokens)
 		if err != nil || d.Degraded {
-			t.Fatalf("%+v, %v", d, err)
+			t.Fatalf("Take(%q) = %+v, %v; want the owner's decision", key, d, err)
 		}
 		return d.Allowed
 	}
@@ -85,7 +85,7 @@ func TestSupportTeam(t *testing.T) {
 	p.submit("#lookup button")
 	p.shows(".bucket .verdict", "Denied: the limit of 1,000 per calendar month (quota) is used up.")
 	if open := evaluate[[]bool](p, `[...document.querySelectorAll(".bucket")].map(b => b.open)`); fmt.Sprint(open) != "[true false]" {
-		t.Errorf("unfolded: %v", open)
+		t.Errorf("unfolded buckets = %v, want [true false]", open)
 	}
 
 	// Give them twice the quota until Monday.

@@ -128,7 +128,7 @@ func TestAdminPageWorksDuringGuesses(t *testing.T) {
 			counts[status]++
 		}
 		if counts[http.StatusUnauthorized] != guesses {
-			t.Errorf("statuses: %v", counts)
+			t.Errorf("status counts = %v, want %d times 401", counts, guesses)
 		}
 	}
 	guess()

@@ -21,11 +21,11 @@ func TestCurl(t *testing.T) {
 			a := newAPI(t, answers)
 			out, err := exec.CommandContext(t.Context(), curl, "-q", "--noproxy", "*", "--silent", "--fail", "--retry", "2", a.url+"/rush").Output()
 			if err != nil || string(out) != "served" {
-				t.Errorf("curl: %v, %q", err, out)
+				t.Errorf("curl = %q, %v; want served", out, err)
 			}
 			seen := a.visits()
 			if len(seen) != 2 || seen[0].status != 429 || seen[1].status != 200 {
-				t.Fatalf("the API received %+v", seen)
+				t.Fatalf("the API received %+v, want two requests, answered with 429 and 200", seen)
 			}
 			if due := seen[0].due(t); seen[1].arrived.Before(due) {
 				t.Errorf("curl was %v too early: %+v", due.Sub(seen[1].arrived), seen)

@@ -166,7 +166,7 @@ func (p page) checkGuarantee(when string) {
 	texts := evaluate[[]string](p, `["over", "reason"].map(id => document.getElementById(id).textContent)`)
 	p.t.Logf("%s: %s over the limit. %s", when, texts[0], texts[1])
 	if evaluate[bool](p, `document.getElementById("verdict").classList.contains("broken")`) {
-		p.t.Errorf("%s: %s over the limit. %s", when, texts[0], texts[1])
+		p.t.Errorf("%s: the page shows a broken guarantee, with %s over the limit. %s", when, texts[0], texts[1])
 	}
 }
 

@@ -73,7 +73,7 @@ func evaluate[T any](p page, expression string) T {
 	p.t.Helper()
 	v, err := chromedp.Run(p.ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
-		p.t.Fatalf("%s: %v", expression, err)
+		p.t.Fatalf("evaluating %s: %v", expression, err)
 	}
 	return v
 }

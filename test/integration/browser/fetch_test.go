@@ -33,7 +33,7 @@ func TestFetch(t *testing.T) {
 
 	first := page.getWithRetry(a, "/items")
 	if len(first) != 1 || first[0].Status != 200 || !left(first[0], 0) || first[0].Retry != "" {
-		t.Errorf("the first answer: %+v", first)
+		t.Errorf("first answers = %+v, want one 200 with 0 left and no Retry-After", first)
 	}
 	then := page.getWithRetry(a, "/rush")
 	seen := a.visits()
@@ -62,10 +62,10 @@ func TestFetchUnexposed(t *testing.T) {
 	a := newAPI(t, httpmw.Responses{})
 	answers := openPage(t).getWithRetry(a, "/rush")
 	if want := []answer{{Status: 429, Type: "application/problem+json"}}; !slices.Equal(answers, want) {
-		t.Errorf("the script saw %+v", answers)
+		t.Errorf("the script saw %+v, want %+v", answers, want)
 	}
 	if seen := a.visits(); len(seen) != 2 || seen[1].status != 429 || seen[1].limit == "" || seen[1].retry == "" {
-		t.Errorf("the API received %+v", seen)
+		t.Errorf("the API received %+v, want two requests, the second answered with 429, RateLimit and Retry-After", seen)
 	}
 }
 
@@ -107,7 +107,7 @@ func newTab(t *testing.T) page {
 		}
 	})
 	if err := chromedp.Do(ctx); err != nil { // without a timeout, because the end of this context closes the tab
-		t.Fatalf("%s: %v", path, err)
+		t.Fatalf("starting %s: %v", path, err)
 	}
 	return page{t, ctx}
 }

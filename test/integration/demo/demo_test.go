@@ -38,7 +38,7 @@ func TestDemo(t *testing.T) {
 	t.Run("exit codes", func(t *testing.T) { testExitCodes(t, path, front) })
 
 	if err := demo.Stop(os.Interrupt); err != nil {
-		t.Errorf("after Ctrl-C: %v", err)
+		t.Errorf("Stop(SIGINT) = %v, want a clean exit", err)
 	}
 	get(front+"/healthz").want(t, 0)
 }

@@ -65,7 +65,7 @@ func TestSeparateProcesses(t *testing.T) {
 	awaitMembers(t, 3, a.url, b.url, c.url)
 	for _, p := range []*program.Process{a.Process, b.Process, c.Process} {
 		if err := p.Stop(syscall.SIGTERM); err != nil {
-			t.Errorf("after SIGTERM: %v", err)
+			t.Errorf("Stop(SIGTERM) = %v, want a clean exit", err)
 		}
 	}
 }

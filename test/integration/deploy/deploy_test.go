@@ -44,7 +44,7 @@ func TestComposeFile(t *testing.T) {
 	}
 	replica, balancer := project.Services["replica"], project.Services["balancer"]
 	if len(project.Services) != 2 || replica.Image != "shoal-demo" {
-		t.Errorf("services %v, image %q", project.ServiceNames(), replica.Image)
+		t.Errorf("services = %v, replica image = %q; want 2 services and shoal-demo", project.ServiceNames(), replica.Image)
 	}
 	if len(replica.Ports) != 0 || replica.ContainerName != "" {
 		t.Error("with a container name or a port of the host there can be only one replica")
@@ -53,7 +53,7 @@ func TestComposeFile(t *testing.T) {
 		t.Errorf("the balancer's ports are %v", p)
 	}
 	if len(replica.Secrets) != 1 || !strings.HasSuffix(project.Secrets["shoal"].File, "secret") {
-		t.Errorf("secrets %v of %v", replica.Secrets, project.Secrets)
+		t.Errorf("the replica uses the secrets %v of %v, want one, from the secret file", replica.Secrets, project.Secrets)
 	}
 }
 
@@ -96,7 +96,7 @@ func checkKinds(t *testing.T, file string, want ...string) {
 			t.Fatalf("a document has the unknown kind %q", head.Kind)
 		}
 		if err := yaml.UnmarshalStrict(document, object); err != nil {
-			t.Errorf("%s: %v", head.Kind, err)
+			t.Errorf("UnmarshalStrict(%s): %v", head.Kind, err)
 		}
 		found = append(found, head.APIVersion+" "+head.Kind)
 	}

@@ -134,7 +134,7 @@ func (a app) deployWrongSecret() {
 	for _, pod := range pods {
 		isOld := slices.ContainsFunc(old, func(o core.Pod) bool { return o.Name == pod.Name })
 		if isReady(pod) != isOld || pod.Status.Phase != core.PodRunning {
-			a.Errorf("%s: old %t, ready %t, %s", pod.Name, isOld, isReady(pod), pod.Status.Phase)
+			a.Errorf("%s: old %t, ready %t, phase %s; want all pods running, and only the old ones ready", pod.Name, isOld, isReady(pod), pod.Status.Phase)
 		}
 	}
 	if len(pods) != len(old)+1 {

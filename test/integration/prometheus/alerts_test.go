@@ -81,6 +81,6 @@ func runPromtool(t *testing.T, r *recording, expectations []expectation) {
 		t.Fatal(err)
 	}
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", file).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("promtool test rules: %v\n%s", err, out)
 	}
 }

@@ -57,7 +57,7 @@ func TestQueriesReturnData(t *testing.T) {
 func TestAlertsFire(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "testdata/alerts_test.yaml").CombinedOutput()
 	if err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("promtool test rules: %v\n%s", err, out)
 	}
 }
 
@@ -193,7 +193,7 @@ func (s *server) eventually(t *testing.T, query string, right func([]sample) boo
 		}
 		last = s.get(t, "/api/v1/query?query="+url.QueryEscape(query), &answer)
 		if answer.Status != "success" {
-			t.Fatalf("%s: %s", query, last)
+			t.Fatalf("query %s = %s, want the status success", query, last)
 		}
 		return right(answer.Data.Result)
 	})
@@ -216,7 +216,7 @@ func (s *server) checkRules(t *testing.T) {
 	}
 	for _, r := range rules {
 		if r.Health != "ok" {
-			t.Errorf("%+v", r)
+			t.Errorf("rule = %+v, want the health ok", r)
 		}
 	}
 }
@@ -239,7 +239,7 @@ func (s *server) get(t *testing.T, path string, answer any) string {
 		t.Fatal(err)
 	}
 	if err := json.Unmarshal(text.Bytes(), answer); err != nil {
-		t.Fatalf("%v: %s", err, &text)
+		t.Fatalf("Unmarshal(%s): %v", &text, err)
 	}
 	return text.String()
 }

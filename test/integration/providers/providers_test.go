@@ -158,7 +158,7 @@ func TestOneLayerOfRetries(t *testing.T) {
 		client := openai.NewClient(option.WithAPIKey("test"), option.WithMaxRetries(2), option.WithHTTPClient(&http.Client{Transport: transport}))
 		_, err := client.Models.Get(s.Context(), "model")
 		if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != http.StatusTooManyRequests || len(p.refused) != 3 {
-			s.Errorf("%d requests: %v", len(p.refused), err)
+			s.Errorf("Models.Get() = %v after %d refused requests, want status 429 after 3", err, len(p.refused))
 		}
 	})
 }

@@ -178,7 +178,7 @@ func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
 func (a *api) checkConnections(t *testing.T) {
 	t.Helper()
 	if n := a.connections.Load(); n > 5 {
-		t.Errorf("%d connections", n)
+		t.Errorf("the caller opened %d connections, want at most 5", n)
 	}
 }
 
@@ -187,7 +187,7 @@ func buildSidecar(t *testing.T) string {
 	t.Helper()
 	shoal := filepath.Join(t.TempDir(), "shoal")
 	if output, err := exec.Command("go", "build", "-C", root+"/cmd/shoal", "-o", shoal).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, output)
+		t.Fatalf("go build: %v: %s", err, output)
 	}
 	return shoal
 }

@@ -68,7 +68,7 @@ func startExpress(t *testing.T, env []string) (address string) {
 	install := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
 	install.Dir = dir
 	if output, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, output)
+		t.Fatalf("npm ci: %v: %s", err, output)
 	}
 	address = program.FreeAddress(t)
 	_, port, _ := net.SplitHostPort(address)
@@ -136,7 +136,7 @@ func TestExamplesWaitInAQueue(t *testing.T) {
 			do(t, "GET", url, "") // the application has started
 			began := time.Now()
 			if got := count(10, func(int) int { return do(t, "GET", url, "") }); got != "map[200:10]" || time.Since(began) < 9*turn {
-				t.Errorf("%s after %v", got, time.Since(began))
+				t.Errorf("status counts = %s after %v, want map[200:10] after at least %v", got, time.Since(began), 9*turn)
 			}
 			a.checkConnections(t)
 		})
@@ -152,14 +152,14 @@ func TestLoginAndCostOfFlask(t *testing.T) {
 			return do(t, "POST", url+"/login", "password="+tt[0], "Content-Type", "application/x-www-form-urlencoded")
 		}
 		if got := count(10, login); got != tt[1] {
-			t.Errorf("%s passwords: %s", tt[0], got)
+			t.Errorf("status counts for %s passwords = %s, want %s", tt[0], got, tt[1])
 		}
 	}
 	got := count(5, func(int) int { return do(t, "GET", url+"/report", "") })
 	usage, err := a.node.Usage(t.Context(), rows, "127.0.0.1")
 	must(t, err)
 	if got != "map[200:2 429:3]" || usage.Limits[0].Used != 500 {
-		t.Errorf("reports: %s, %+v", got, usage)
+		t.Errorf("status counts of /report = %s with usage %+v, want map[200:2 429:3] with 500 used", got, usage)
 	}
 }
 
@@ -168,6 +168,6 @@ func TestFlaskSettlesAnEstimateOfZero(t *testing.T) {
 	app := strings.Replace(snippet(t, "other-languages.md", "python", 0), "cost=10", "cost=0", 1)
 	url := "http://" + startPython(t, a.env(), app) + "/report"
 	if got := count(5, func(int) int { return do(t, "GET", url, "") }); got != "map[200:2 429:3]" {
-		t.Errorf("reports: %s", got)
+		t.Errorf("status counts of /report = %s, want map[200:2 429:3]", got)
 	}
 }

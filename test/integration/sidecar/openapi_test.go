@@ -57,17 +57,17 @@ func TestOpenAPI(t *testing.T) {
 		r.Header = map[string][]string{"Content-Type": {"application/json"}, "X-Forwarded-For": {"203.0.113.7"}, "X-User": {"a"}}
 		route, parameters, err := router.FindRoute(r)
 		if err != nil {
-			t.Fatal(tt.path, err)
+			t.Fatalf("FindRoute(%s): %v", tt.path, err)
 		}
 		request := &openapi3filter.RequestValidationInput{Request: r, Route: route, PathParams: parameters,
 			Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}}
 		if err := openapi3filter.ValidateRequest(t.Context(), request); err != nil {
-			t.Errorf("%s %s: %v", tt.path, tt.body, err)
+			t.Errorf("ValidateRequest(%s %s): %v", tt.path, tt.body, err)
 		}
 		api.ServeHTTP(w, r)
 		response := &openapi3filter.ResponseValidationInput{RequestValidationInput: request, Status: w.Code, Header: w.Header(), Body: w.Result().Body}
 		if err := openapi3filter.ValidateResponse(t.Context(), response); err != nil || w.Code != tt.status {
-			t.Errorf("%s %s: status %d: %v", tt.path, tt.body, w.Code, err)
+			t.Errorf("%s %s: status = %d, ValidateResponse() = %v; want %d and nil", tt.path, tt.body, w.Code, err, tt.status)
 		}
 	}
 }

@@ -158,7 +158,7 @@ func TestProxiesShareALimit(t *testing.T) {
 		for _, path := range []string{"/auth/apu", "/auth/exports", "/auth/api/header/X-Missing"} {
 			url := p.start(t, false, "/auth/api", path, "127.0.0.1:7480", sidecars[i], "127.0.0.1:3000", app.Listener.Addr().String())
 			if status, _ := ask(t, "GET", url, "203.0.113.1"); status < 400 || status == http.StatusTooManyRequests {
-				t.Errorf("%s with %s: status %d", p.name, path, status)
+				t.Errorf("%s with %s: status = %d, want an error other than 429", p.name, path, status)
 			}
 		}
 	}

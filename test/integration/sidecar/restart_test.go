@@ -33,7 +33,7 @@ func TestRestartedSidecarAdmitsNothingUsedUp(t *testing.T) {
 		awaitReady(t, address)
 	}
 	if got := count(keys, take); got != fmt.Sprintf("map[200:%d]", keys) {
-		t.Fatal(got)
+		t.Fatalf("status counts = %s, want map[200:%d]", got, keys)
 	}
 	must(t, stop())
 	startSidecar(0)
@@ -44,6 +44,6 @@ func TestRestartedSidecarAdmitsNothingUsedUp(t *testing.T) {
 		}
 	}
 	if got := count(keys, take); strings.Contains(got, "200:") || !strings.Contains(got, "429:") {
-		t.Errorf("after the restart: %s", got)
+		t.Errorf("status counts after the restart = %s, want some 429 and no 200", got)
 	}
 }

@@ -79,7 +79,7 @@ func TestSitesWithAndWithoutTheSnippet(t *testing.T) {
 			}
 			reset()
 			if got := count(30, func(int) int { return do(t, "GET", limited, "") }); got != "map[200:3 429:27]" {
-				t.Errorf("under 3/day: %s", got)
+				t.Errorf("status counts under 3/day = %s, want map[200:3 429:27]", got)
 			}
 		})
 	}

@@ -87,14 +87,14 @@ func TestLimitsByHeader(t *testing.T) {
 				return do(t, "GET", s.url, "", "Authorization", "Basic"+strings.Repeat(" ", 1+i)+"YW5uOnJpZ2h0")
 			})
 			if got != "map[200:3 429:27]" {
-				t.Errorf("spellings: %s", got)
+				t.Errorf("status counts for 30 spellings of one header = %s, want map[200:3 429:27]", got)
 			}
 			preflight := []string{"Origin", "https://other.example", "Access-Control-Request-Method", "PUT", "X-Forwarded-Method", "OPTIONS"}
 			if status := do(t, "GET", s.url, "", preflight...); status < 400 {
-				t.Errorf("a forged preflight: %d", status)
+				t.Errorf("status of a forged preflight = %d, want an error", status)
 			}
 			if got := count(5, func(int) int { return do(t, "OPTIONS", s.url, "", preflight[:4]...) }); got != "map[200:3 429:2]" {
-				t.Errorf("preflights: %s", got)
+				t.Errorf("status counts of preflights = %s, want map[200:3 429:2]", got)
 			}
 			s.reset(t)
 			if status := do(t, "OPTIONS", s.url, "", preflight[:4]...); status != http.StatusOK {

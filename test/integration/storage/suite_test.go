@@ -60,7 +60,7 @@ func testBlobs(t *testing.T, s cluster.Storage) {
 	}
 	wantNames(t, s)
 	if _, err := s.Load(t.Context(), name); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a deleted blob: %v", err)
+		t.Errorf("Load(deleted blob) = %v, want fs.ErrNotExist", err)
 	}
 }
 

@@ -184,7 +184,8 @@ func TestLimitInsideOfFeatures(t *testing.T) {
 			proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: service.Listener.Addr().String()})
 			for _, want := range []int{200, 429} {
 				w := httptest.NewRecorder()
-				if proxy.ServeHTTP(w, httptest.NewRequest("GET", "/prefix/a", nil)); w.Code != want || len(w.Header()["Ratelimit"]) != 1 {
+				proxy.ServeHTTP(w, httptest.NewRequest("GET", "/prefix/a", nil))
+				if w.Code != want || len(w.Header()["Ratelimit"]) != 1 {
 					t.Errorf("got %d %v, want %d", w.Code, w.Header(), want)
 				}
 			}
@@ -199,10 +200,10 @@ func get(t *testing.T, server *httptest.Server, path string) *http.Response {
 		t.Fatal(err)
 	}
 	if (response.ProtoMajor == 2) != server.EnableHTTP2 {
-		t.Errorf("%s: got %s", path, response.Proto)
+		t.Errorf("GET %s used %s, want HTTP/2: %t", path, response.Proto, server.EnableHTTP2)
 	}
 	if response.StatusCode != http.StatusOK || len(response.Header["Ratelimit"]) != 1 {
-		t.Errorf("%s: got %d %v", path, response.StatusCode, response.Header)
+		t.Errorf("GET %s = %d %v, want 200 with one RateLimit header", path, response.StatusCode, response.Header)
 	}
 	return response
 }
@@ -224,7 +225,7 @@ func checkServed(t *testing.T, server *httptest.Server, path string) {
 	response := get(t, server, path)
 	defer response.Body.Close()
 	if body, err := io.ReadAll(response.Body); string(body) != "served" || err != nil {
-		t.Errorf("got %q, %v", body, err)
+		t.Errorf("GET %s = %q, %v; want served", path, body, err)
 	}
 }
 
@@ -242,7 +243,7 @@ func checkEchoes(t *testing.T, server *httptest.Server) {
 		t.Error(err)
 	}
 	if _, message, err := conn.ReadMessage(); string(message) != "hello" || err != nil {
-		t.Errorf("got %q, %v", message, err)
+		t.Errorf("ReadMessage() = %q, %v; want hello", message, err)
 	}
 }
 
@@ -268,7 +269,7 @@ func TestGinStream(t *testing.T) {
 		body, err := io.ReadAll(response.Body)
 		response.Body.Close()
 		if string(body) != "1\n2\n3\n" || err != nil || !strings.Contains(response.Header.Get("RateLimit"), ";r=9;") {
-			t.Errorf("%s: got %q, %v, %v", name, body, err, response.Header)
+			t.Errorf("%s: GET / = %q, %v with headers %v; want the lines 1 to 3, and 9 remaining", name, body, err, response.Header)
 		}
 		server.Close()
 	}
@@ -293,8 +294,9 @@ func TestTimeoutHandler(t *testing.T) {
 			h := build(limits.Wrap, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 			for i, want := range []int{503, 503, 429} {
 				w := httptest.NewRecorder()
-				if h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil)); w.Code != want {
-					t.Errorf("%s: request %d got %d", name, i, w.Code)
+				h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+				if w.Code != want {
+					t.Errorf("%s: status of request %d = %d, want %d", name, i, w.Code, want)
 				}
 			}
 		})

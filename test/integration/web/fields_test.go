@@ -35,7 +35,7 @@ func TestFieldsAreStructured(t *testing.T) {
 		}
 		now := items(t, h["Ratelimit"])
 		if left, _ := now[0].Params.Get("r"); len(now) != 1 || now[0].Value != rule.Limits()[0].String() || left != int64(3) {
-			t.Errorf("%v: %v left of %v", rule, left, now[0].Value)
+			t.Errorf("%v: RateLimit shows %v left of %v, want a single item with 3 left of the first limit", rule, left, now[0].Value)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func items(t *testing.T, values []string) (items []httpsfv.Item) {
 	t.Helper()
 	list, err := httpsfv.UnmarshalList(values)
 	if err != nil || len(list) == 0 {
-		t.Fatalf("%q: %v", values, err)
+		t.Fatalf("UnmarshalList(%q) = %v, %v; want at least one item", values, list, err)
 	}
 	for _, member := range list {
 		items = append(items, member.(httpsfv.Item))

@@ -43,7 +43,7 @@ func checkLogins(t *testing.T, seesGood bool, try func(password string) (status 
 	t.Helper()
 	for i := 0; seesGood && i < 20; i++ {
 		if status := try("right"); status != 200 {
-			t.Fatalf("good login %d: got %d", i, status)
+			t.Fatalf("status of good login %d = %d, want 200", i, status)
 		}
 	}
 	got := map[int]int{}
@@ -51,7 +51,7 @@ func checkLogins(t *testing.T, seesGood bool, try func(password string) (status 
 		got[try("wrong")]++
 	}
 	if got[401] != 5 || got[429] != 45 {
-		t.Errorf("50 guesses got %v", got)
+		t.Errorf("status counts of 50 guesses = %v, want map[401:5 429:45]", got)
 	}
 }
 
@@ -109,7 +109,8 @@ func TestLoginsInFrameworks(t *testing.T) {
 		"gin, with a middleware for errors": {seesGood: true, warns: true, route: func(l *httpmw.Limits) func(string) int {
 			r := gin.New()
 			r.Use(func(c *gin.Context) {
-				if c.Next(); len(c.Errors) > 0 {
+				c.Next()
+				if len(c.Errors) > 0 {
 					c.Status(http.StatusUnauthorized)
 				}
 			})
@@ -132,7 +133,7 @@ func TestLoginsInFrameworks(t *testing.T) {
 			limits, log := loginLimit(t)
 			checkLogins(t, x.seesGood, x.route(limits))
 			if strings.Contains(log.String(), "stays charged") != x.warns {
-				t.Errorf("logged %q", log)
+				t.Errorf("log = %q, want a warning that a request stays charged: %t", log, x.warns)
 			}
 		})
 	}
@@ -234,7 +235,7 @@ func TestTimeoutOfConnect(t *testing.T) {
 		h.ServeHTTP(httptest.NewRecorder(), r)
 	}
 	if n := guesses.Load(); n > 5 {
-		t.Errorf("%d guesses", n)
+		t.Errorf("%d guesses reached the handler, want at most 5", n)
 	}
 }
 

@@ -90,7 +90,7 @@ func (l *testbed) testAddresses(t *testing.T) {
 			began := clock()
 			l.startAll(l.hosts)
 			if took := clock() - began; took > 3*time.Second {
-				t.Errorf("the start took %v", took)
+				t.Errorf("the start took %v, want at most 3s", took)
 			}
 			if tt.later != nil {
 				time.Sleep(2 * time.Second)
@@ -116,7 +116,7 @@ func (l *testbed) checkAlone() {
 	}
 	for _, s := range l.states() {
 		if address := s.Status.Members[0].Address; strings.HasPrefix(address, "0.0.0.0") || strings.HasPrefix(address, "[::]") {
-			l.Errorf("%s has the address %s", s.Status.Name, address)
+			l.Errorf("%s lists the address %s, want no wildcard address", s.Status.Name, address)
 		}
 	}
 }
@@ -130,8 +130,9 @@ func (l *testbed) checkPorts() {
 			columns := strings.Fields(line)
 			open = append(open, columns[0]+" "+columns[4])
 		}
-		if slices.Sort(open); err != nil || !slices.Equal(open, []string{"tcp " + h.ip + port, "udp " + h.ip + port}) {
-			l.Errorf("%s listens on %q: %v", h.name, open, err)
+		slices.Sort(open)
+		if err != nil || !slices.Equal(open, []string{"tcp " + h.ip + port, "udp " + h.ip + port}) {
+			l.Errorf("%s listens on %q, %v; want only TCP and UDP at %s", h.name, open, err, h.ip+port)
 		}
 	}
 }

@@ -100,7 +100,8 @@ func (l *testbed) refuseCustomers() {
 	for customer, tokens := range left {
 		excess += max(0, 1000-tokens-c.served[customer])
 	}
-	if l.Logf("%d of %d refused requests stay charged", excess, c.refused); excess*1000 >= c.refused {
+	l.Logf("%d of %d refused requests stay charged", excess, c.refused)
+	if excess*1000 >= c.refused {
 		l.Fail()
 	}
 }

@@ -51,7 +51,7 @@ func TestFit(t *testing.T) {
 	s := newRun(1e6)
 	mean, rise := fit(s.processes[1].times, s.processes[1].samples, figures[2].value)
 	if math.Abs(mean-109.5) > 1e-6 || math.Abs(rise-119) > 1e-6 {
-		t.Errorf("mean %v, rise %v", mean, rise)
+		t.Errorf("fit() = %v, %v; want mean 109.5 and rise 119", mean, rise)
 	}
 	if _, rise := fit(s.processes[0].times[:1], s.processes[0].samples[:1], figures[2].value); rise != 0 {
 		t.Errorf("one sample: rise %v", rise)
@@ -68,6 +68,6 @@ func TestDraw(t *testing.T) {
 		}
 	}
 	if n := bytes.Count(picture, []byte("<polyline")); n != staying*len(figures) {
-		t.Errorf("%d lines", n)
+		t.Errorf("the picture has %d lines, want %d", n, staying*len(figures))
 	}
 }

@@ -46,7 +46,7 @@ func buildNext(t *testing.T) (program string) {
 	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "next")
 	must(t, os.WriteFile(overlay, list, 0o600))
 	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s", "-overlay="+overlay, "-o", program, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("building the next release: %v\n%s", err, out)
 	}
 	return program
 }

@@ -59,7 +59,7 @@ func TestBytesArriveAfterSplit(t *testing.T) {
 	for _, end := range []net.Conn{a, b} {
 		check(t, end.SetReadDeadline(time.Now().Add(shortly)))
 		if n, err := end.Read(make([]byte, 9)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("during the split: %d, %v", n, err)
+			t.Errorf("Read() during the split = %d, %v; want 0 and a timeout", n, err)
 		}
 		check(t, end.SetReadDeadline(time.Time{}))
 	}
@@ -71,7 +71,7 @@ func TestBytesArriveAfterSplit(t *testing.T) {
 	}()
 	n.Heal()
 	if got := <-read; got != "mean" {
-		t.Errorf("after the split: %q", got)
+		t.Errorf("read %q after the split, want mean", got)
 	}
 	wantRead(t, b, "while")
 }
@@ -87,7 +87,7 @@ func TestCloseArrivesAfterSplit(t *testing.T) {
 	n.Heal()
 	check(t, b.SetReadDeadline(time.Time{}))
 	if _, err := b.Read(make([]byte, 1)); err != io.EOF {
-		t.Errorf("after the split: %v", err)
+		t.Errorf("Read() after the split = %v, want io.EOF", err)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestBytesBetweenZonesAreLate(t *testing.T) {
 	write(t, a, "last")
 	check(t, a.Close())
 	if got, err := io.ReadAll(b); string(got) != "first, last" || err != nil || time.Since(sent) < shortly {
-		t.Errorf("%q, %v after %v", got, err, time.Since(sent))
+		t.Errorf("ReadAll() = %q, %v after %v; want both writes after at least %v", got, err, time.Since(sent), shortly)
 	}
 }
 
@@ -227,7 +227,7 @@ func TestFrozenHostKeepsConnectionsOpen(t *testing.T) {
 	for _, c := range []net.Conn{dialed, another} {
 		check(t, c.SetReadDeadline(time.Now().Add(shortly)))
 		if n, err := c.Read(make([]byte, 9)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("during the freeze: %d, %v", n, err)
+			t.Errorf("Read() during the freeze = %d, %v; want 0 and a timeout", n, err)
 		}
 	}
 	b.Thaw()

@@ -48,7 +48,8 @@ func (c *chart) add(p point) {
 	if len(c.points) > 0 && c.points[0].Began != p.Began {
 		c.points = nil
 	}
-	if c.points = append(c.points, p); len(c.points) > chartLength {
+	c.points = append(c.points, p)
+	if len(c.points) > chartLength {
 		c.points = c.points[1:]
 	}
 }

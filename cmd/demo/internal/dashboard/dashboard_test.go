@@ -108,11 +108,11 @@ func TestCommands(t *testing.T) {
 			}
 		}
 		if got := strings.Join(c.commands, ", "); got != "start , start replica-9, stop replica-1, kill replica-1, kill unknown, split, heal" {
-			t.Error(got)
+			t.Errorf("commands = %q, want the two starts, the stop, the two kills, split and heal", got)
 		}
 		d.Close()
 		if status, body := post(d, "/api/start", "{}", nil); status != 503 || !strings.Contains(body, "the demo is shutting down") {
-			t.Errorf("after Close: %d %s", status, body)
+			t.Errorf("POST /api/start after Close = %d %s, want 503 because of the shutdown", status, body)
 		}
 	})
 }
@@ -124,15 +124,15 @@ func TestKillZone(t *testing.T) {
 		d := New(c)
 		defer d.Close()
 		if status, body := post(d, "/api/kill-zone", `{"name":"zone-a"}`, nil); status != 200 || !strings.Contains(body, "zone-a killed") {
-			t.Errorf("%d %s", status, body)
+			t.Errorf("POST /api/kill-zone = %d %s, want 200 and zone-a killed", status, body)
 		}
 		for _, bad := range []string{`{"name":"zone-c"}`, `{"name":"replica-1"}`, `{}`} {
 			if status, body := post(d, "/api/kill-zone", bad, nil); status != 400 || !strings.Contains(body, "no replica runs in the zone") {
-				t.Errorf("%s: %d %s", bad, status, body)
+				t.Errorf("POST /api/kill-zone %s = %d %s, want 400 because no replica runs in the zone", bad, status, body)
 			}
 		}
 		if got := strings.Join(c.commands, ", "); got != "kill replica-1 replica-3" {
-			t.Errorf("commands: %s", got)
+			t.Errorf("commands = %q, want kill replica-1 replica-3", got)
 		}
 		if got := d.lastUpdate(t).Replicas[1].Zone; got != "zone-b" {
 			t.Errorf("the page shows replica-2 in %q, want zone-b", got)
@@ -155,7 +155,7 @@ func TestCommandsFromElsewhere(t *testing.T) {
 			"GET":                            func(r *http.Request) { r.Method = "GET" },
 		} {
 			if status, body := post(d, "/api/start", "{}", change); status < 400 {
-				t.Errorf("%s: %d %s", name, status, body)
+				t.Errorf("%s: /api/start = %d %s, want an error status", name, status, body)
 			}
 		}
 		for name, change := range map[string]func(*http.Request){
@@ -168,11 +168,11 @@ func TestCommandsFromElsewhere(t *testing.T) {
 			"without the port": func(r *http.Request) { r.Host = "127.0.0.1" },
 		} {
 			if status, body := post(d, "/api/start", "{}", change); status != 200 {
-				t.Errorf("%s: %d %s", name, status, body)
+				t.Errorf("%s: POST /api/start = %d %s, want 200", name, status, body)
 			}
 		}
 		if len(c.commands) != 4 {
-			t.Errorf("commands: %q", c.commands)
+			t.Errorf("commands = %q, want 4 of them", c.commands)
 		}
 	})
 }
@@ -183,12 +183,13 @@ func TestPage(t *testing.T) {
 		defer d.Close()
 		for path, want := range map[string]string{"/": "text/html", "/app.js": "text/javascript", "/tutorials.html": "text/html", "/style.css": "text/css", "/icon.svg": "image/svg+xml"} {
 			if w := get(d, path); w.Code != 200 || !strings.HasPrefix(w.Header().Get("Content-Type"), want) || w.Header().Get("Content-Security-Policy") != contentSecurityPolicy {
-				t.Errorf("%s: %d %v", path, w.Code, w.Header())
+				t.Errorf("GET %s = %d %v, want 200 with type %s and the Content-Security-Policy", path, w.Code, w.Header(), want)
 			}
 		}
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/", nil)
 		r.URL.Path = ""
-		if d.ServeHTTP(w, r); w.Code != 301 || w.Header().Get("Location") != "/_shoal/" {
+		d.ServeHTTP(w, r)
+		if w.Code != 301 || w.Header().Get("Location") != "/_shoal/" {
 			t.Errorf("without the last slash: %d to %q", w.Code, w.Header().Get("Location"))
 		}
 	})
@@ -229,10 +230,10 @@ func TestFirstLoad(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s := d.lastUpdate(t)
 		if l := s.Load; l.loadForm != firstLoad || l.Number != 1 || l.PerSecond != 250 || l.Allowed < 2450 || l.Allowed > 2550 || l.Over != 0 || l.Bound != 0 {
-			t.Errorf("%+v", l)
+			t.Errorf("load = %+v, want the first load, with 250 per second, 2450 to 2550 allowed, and Over and Bound 0", l)
 		}
 		if p := s.Point; p.Began != 60_000 || p.Most != float64(50+250*(p.Time-p.Began)/1000) || float64(p.Allowed[1]) < p.Most-10 || float64(p.Allowed[1]) > p.Most || p.Denied < 3300 {
-			t.Errorf("%+v", p)
+			t.Errorf("point = %+v, want Began 60000, Most 50 plus 250 per second, up to 10 fewer allowed, and at least 3300 denied", p)
 		}
 
 		small := loadForm{Users: 1, Rate: 1, Limit: "1/minute"}
@@ -249,7 +250,7 @@ func TestFirstLoad(t *testing.T) {
 		defer d.open(t)()
 		time.Sleep(time.Second)
 		if s := d.lastUpdate(t); s.Point == nil || s.Load.Number != 3 || s.Load.loadForm != small {
-			t.Errorf("%+v", s)
+			t.Errorf("update = %+v, want a point, and load 3 with the form %+v", s, small)
 		}
 	})
 }
@@ -262,22 +263,22 @@ func TestLoad(t *testing.T) {
 		defer d.Close()
 		defer d.open(t)()
 		if status, body := post(d, "/api/load", `{"rate":200,"users":1,"limit":"10/second burst 5"}`, nil); status != 200 {
-			t.Fatal(body)
+			t.Fatalf("POST /api/load = %d %s, want 200", status, body)
 		}
 		time.Sleep(5*time.Second - time.Millisecond)
 		s := d.lastUpdate(t)
 		if l := s.Load; l.Allowed < 100 || l.Allowed > 110 || l.Over < l.Allowed/2-1 || l.Over > l.Allowed/2+1 || l.Bound != 0 || l.PerSecond != 10 {
-			t.Errorf("%+v", l)
+			t.Errorf("load = %+v, want 100 to 110 allowed, half of them over the limit, Bound 0 and PerSecond 10", l)
 		}
 		if len(s.Replicas) != 2 || s.Replicas[0].State != "ready" || s.Replicas[0].Share != 1 || s.Point.Allowed[1]+s.Point.Allowed[2] != s.Load.Allowed {
-			t.Errorf("%+v, %+v", s.Replicas, s.Point)
+			t.Errorf("replicas = %+v, point = %+v; want 2 replicas, the first ready with Share 1, and %d allowed in total", s.Replicas, s.Point, s.Load.Allowed)
 		}
 		if status, body := post(d, "/api/count", "", nil); status != 200 {
-			t.Error(body)
+			t.Errorf("POST /api/count = %d %s, want 200", status, body)
 		}
 		time.Sleep(time.Second)
 		if again := d.lastUpdate(t); again.Load.Allowed > 25 || again.Load.Over > 15 || again.Load.Number != s.Load.Number || again.Point.Allowed[1] <= s.Point.Allowed[1] {
-			t.Errorf("%+v after %+v", again, s)
+			t.Errorf("update after the reset = %+v, before = %+v; want the same load with at most 25 allowed and 15 over, and a chart that continues", again, s)
 		}
 	})
 }
@@ -331,10 +332,10 @@ func TestSlowBrowser(t *testing.T) {
 		wg.Wait()
 		fast, slow := counts[0], counts[time.Second]
 		if fast["chart"] != 1 || fast["update"] < 120 || fast["lines"] != 20 {
-			t.Errorf("the fast browser: %v", fast)
+			t.Errorf("the fast browser received %v, want 1 chart, at least 120 updates and 20 lines", fast)
 		}
 		if slow["update"] < 5 || slow["update"] > 25 || slow["lines"] != 20 {
-			t.Errorf("the slow browser: %v", slow)
+			t.Errorf("the slow browser received %v, want 5 to 25 updates and 20 lines", slow)
 		}
 	})
 }
@@ -348,7 +349,7 @@ func TestTooManyBrowsers(t *testing.T) {
 		}
 		synctest.Wait()
 		if w := get(d, "/api/stream"); w.Code != 503 || !strings.Contains(w.Body.String(), "64 browsers") {
-			t.Errorf("%d %s", w.Code, w.Body.String())
+			t.Errorf("GET /api/stream = %d %s, want 503 that mentions 64 browsers", w.Code, w.Body.String())
 		}
 		d.Close()
 		wg.Wait()
@@ -377,7 +378,7 @@ func TestKillSwitchIsExplained(t *testing.T) {
 				synctest.Wait()
 				s := d.load.Load().status(nil, d.now())
 				if s.Over == 0 || s.Over > s.Bound || !strings.Contains(fmt.Sprint(s.Reasons), "limits off") {
-					t.Errorf("%s %s: %+v", when, change, s)
+					t.Errorf("%s %s: status() = %+v, want 0 < Over <= Bound, explained by the kill switch", when, change, s)
 				}
 			}
 		})

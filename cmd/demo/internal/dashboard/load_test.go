@@ -74,13 +74,13 @@ func TestGuaranteeGoesOn(t *testing.T) {
 	g.goOn(last, 3*second)
 	g.forced(4 * second)
 	if most, reasons := g.most(5 * second); most != 0 || reasons != nil {
-		t.Errorf("after a crash: %d, %q", most, reasons)
+		t.Errorf("bound after a crash = %d, %q; want 0 and no reasons", most, reasons)
 	}
 	last.split(5 * second)
 	g = newGuarantee(bound, 2)
 	g.goOn(last, 8*second)
 	if most, _ := g.most(10 * second); most != 2*(20+20) {
-		t.Errorf("during a split: %d", most)
+		t.Errorf("bound during a split = %d, want 80", most)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestLoadForm(t *testing.T) {
 	good := loadForm{Users: 5, Rate: 100, Limit: "20/second burst 30"}
 	l, b, err := good.parse()
 	if err != nil || l.Burst != 30 || b.Burst != 30 {
-		t.Errorf("%+v, %+v, %v", l, b, err)
+		t.Errorf("parse() = %+v, %+v, %v; want a limit and a bound with burst 30", l, b, err)
 	}
 	for want, change := range map[string]func(*loadForm){
 		"rate 0 is":               func(f *loadForm) { f.Rate = 0 },

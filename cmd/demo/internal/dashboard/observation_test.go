@@ -24,7 +24,7 @@ func settledCluster() (o observation) {
 
 func TestSettled(t *testing.T) {
 	if o := settledCluster(); !o.settled() || !o.united() {
-		t.Error("not settled")
+		t.Error("settled() && united() = false, want true")
 	}
 	for name, change := range map[string]func(observation){
 		"a partition that has to come":  func(o observation) { o[0].assigned++ },
@@ -36,8 +36,9 @@ func TestSettled(t *testing.T) {
 		"a replica on the wrong side":   func(o observation) { o[2].Side = 1 },
 	} {
 		o := settledCluster()
-		if change(o); o.settled() {
-			t.Errorf("settled with %s", name)
+		change(o)
+		if o.settled() {
+			t.Errorf("settled() with %s = true, want false", name)
 		}
 	}
 }
@@ -61,7 +62,7 @@ func TestForced(t *testing.T) {
 	}
 	o[1].status.Ownership.Forced = 6
 	if !o.forced(last) {
-		t.Error("not forced")
+		t.Error("hasTakeoverSince() = false, want true")
 	}
 }
 
@@ -70,14 +71,14 @@ func TestEffects(t *testing.T) {
 	e.expect(time.Second, "removed", func(o observation) bool { return !o.knows("replica-3") })
 	e.expect(time.Second, "never", func(o observation) bool { return o.has("replica-9") })
 	if got := e.arrived(settledCluster(), 2*time.Second); got != nil {
-		t.Errorf("too early: %v", got)
+		t.Errorf("completed effects = %q, want none yet", got)
 	}
 	o := settledCluster()[:2]
 	for i := range o {
 		o[i].status.Members = o[i].status.Members[:2]
 	}
 	if got := e.arrived(o, 2300*time.Millisecond); !slices.Equal(got, []string{"removed, after 1.3 s"}) {
-		t.Errorf("%v", got)
+		t.Errorf("completed effects = %q, want only the removal, after 1.3 s", got)
 	}
 	if got := e.arrived(o, 2*time.Minute); got != nil || len(e.waiting) != 0 {
 		t.Errorf("%v, and %d effects are still expected", got, len(e.waiting))

@@ -78,7 +78,7 @@ func send(t *testing.T, ctx context.Context, c Config, s *server) (r report, pro
 	var stdout, lines bytes.Buffer
 	err = run(ctx, c, &http.Client{Transport: s}, &stdout, &lines)
 	if err := json.Unmarshal(stdout.Bytes(), &r); err != nil {
-		t.Fatalf("%v in %q", err, stdout.String())
+		t.Fatalf("Unmarshal(%q): %v", stdout.String(), err)
 	}
 	return r, lines.String(), err
 }
@@ -88,13 +88,13 @@ func TestLimitKept(t *testing.T) {
 		s := newServer(t, "10/second burst 20")
 		r, progress, err := send(t, t.Context(), config("/x?key={key}", 200, 2, 5*time.Second), s)
 		if err != nil || *r.Over != 0 || r.Limit != "10 per 1 second burst 20" {
-			t.Errorf("%v, %d over %q", err, *r.Over, r.Limit)
+			t.Errorf("run() = %v with %d over %q, want nil with 0 over 10 per 1 second burst 20", err, *r.Over, r.Limit)
 		}
 		if r.Answered != 1000 || r.Admitted < 135 || r.Admitted > 140 || r.Denied != 1000-r.Admitted || r.Degraded != 1000 || len(r.Failures) != 0 {
-			t.Errorf("%+v", r)
+			t.Errorf("report = %+v, want 1000 answered and degraded, 135 to 140 admitted, and the rest denied", r)
 		}
 		if k := r.PerKey[1]; k.Key != "user-2" || *k.AtMost != 69 || k.Admitted > *k.AtMost || *k.Over != 0 {
-			t.Errorf("%+v", k)
+			t.Errorf("PerKey[1] = %+v, want user-2 within an AtMost of 69", k)
 		}
 		if r.Latency.P50 < 1 || r.Latency.Max > 1.1 {
 			t.Errorf("latencies %+v, want 1 ms", r.Latency)
@@ -103,7 +103,7 @@ func TestLimitKept(t *testing.T) {
 			t.Errorf("%d lines of progress:\n%s", lines, progress)
 		}
 		if len(s.urls) != 2 || s.urls["/x?key=user-1"] == 0 {
-			t.Errorf("requests for %v", s.urls)
+			t.Errorf("requested URLs = %v, want 2, including /x?key=user-1", s.urls)
 		}
 	})
 }
@@ -116,10 +116,10 @@ func TestLimitExceeded(t *testing.T) {
 		s := newServer(t, "20/second")
 		r, _, err := send(t, t.Context(), c, s)
 		if want := r.Admitted - 15; !errors.Is(err, ErrOver) || *r.Over != want && *r.Over != want+1 {
-			t.Errorf("%v: %d of %d over", err, *r.Over, r.Admitted)
+			t.Errorf("run() = %v with %d of %d over, want ErrOver with %d or one more", err, *r.Over, r.Admitted, want)
 		}
 		if s.urls["/x?key=user-1&limit=5%2Fsecond"] != 200 {
-			t.Errorf("requests for %v", s.urls)
+			t.Errorf("requested URLs = %v, want 200 requests with key and limit filled in", s.urls)
 		}
 	})
 }
@@ -153,11 +153,11 @@ func TestFailures(t *testing.T) {
 		}
 		r, _, err := send(t, t.Context(), config("/", 100, 1, time.Second), s)
 		if err != nil || r.Failures["status 503"] != 25 || r.Failures["broken"] != 25 || r.Answered != 100 {
-			t.Errorf("%v, %+v", err, r)
+			t.Errorf("run() = %v, %+v; want 100 answered, of which 25 had status 503 and 25 were broken", err, r)
 		}
 		s.override = func(int) (int, error) { return 500, nil }
 		if _, _, err := send(t, t.Context(), config("/", 100, 1, time.Second), s); err == nil || !strings.Contains(err.Error(), "no request to http://127.0.0.1:1/ succeeded: status 500") {
-			t.Errorf("only failures: %v", err)
+			t.Errorf("run(failing server) = %v, want an error that no request succeeded", err)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestInterruptedLoadHasReport(t *testing.T) {
 		defer cancel()
 		r, _, err := send(t, ctx, config("/", 100, 1, time.Minute), newServer(t, "10/second"))
 		if err != nil || r.Seconds > 2.1 || r.Answered != 200 || len(r.Failures) != 0 {
-			t.Errorf("%v, %+v", err, r)
+			t.Errorf("run() = %v, %+v; want 200 answered within 2.1 s, and no failures", err, r)
 		}
 	})
 }
@@ -179,7 +179,7 @@ func TestUnknownLimit(t *testing.T) {
 		s.override = func(int) (int, error) { return 200, nil } // without RateLimit-Policy
 		r, progress, err := send(t, t.Context(), config("/", 10, 1, 2*time.Second), s)
 		if !errors.Is(err, ErrUnchecked) || r.Over != nil || r.PerKey[0].AtMost != nil || !strings.Contains(progress, "unchecked") {
-			t.Errorf("%v, %+v, %q", err, r, progress)
+			t.Errorf("run() = %v, %+v with progress %q; want ErrUnchecked, no bounds, and progress marked unchecked", err, r, progress)
 		}
 	})
 }
@@ -189,7 +189,7 @@ func TestLimitThatCannotBeChecked(t *testing.T) {
 		c := config("/", 10, 1, time.Second)
 		err := run(t.Context(), c, &http.Client{Transport: newServer(t, "5 per day calendar")}, io.Discard, io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "nothing was checked: ") {
-			t.Errorf("a calendar: %v", err)
+			t.Errorf("run(calendar limit) = %v, want an error that nothing was checked", err)
 		}
 		c.Limits, _ = bucket.ParseLimits("2 concurrent")
 		if err := run(t.Context(), c, nil, io.Discard, io.Discard); err == nil {
@@ -207,7 +207,7 @@ func TestOtherHosts(t *testing.T) {
 	server := httptest.NewServer(http.RedirectHandler("http://192.0.2.1/", http.StatusFound))
 	defer server.Close()
 	if a, err := ask(t.Context(), newClient(false), server.URL); err != nil || a.status != http.StatusFound {
-		t.Errorf("a redirect: %+v, %v", a, err)
+		t.Errorf("ask(redirecting server) = %+v, %v; want status 302", a, err)
 	}
 }
 

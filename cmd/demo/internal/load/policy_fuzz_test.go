@@ -9,7 +9,7 @@ func FuzzPolicy(f *testing.F) {
 		limits, _ := parsePolicy(header)
 		for _, l := range limits {
 			if l.Count < 0 || l.Per < 0 {
-				t.Errorf("%q gave %#v", header, l)
+				t.Errorf("parsePolicy(%q) returned %#v, want no negative count or period", header, l)
 			}
 		}
 	})

@@ -70,7 +70,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", tt.target, got, tt.want)
 		}
 		if header.Get("RateLimit") == "" || (header.Get("Retry-After") != "") != (got == denied) {
-			t.Errorf("%s: got %q with the header %v", tt.target, got, header)
+			t.Errorf("%s: got %q with the headers %v, want RateLimit always, and Retry-After only if denied", tt.target, got, header)
 		}
 	}
 }
