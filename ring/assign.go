@@ -30,15 +30,15 @@ type hasher struct{}
 
 func (hasher) Sum64(b []byte) uint64 { return xxhash.Sum64(b) }
 
-// pointKey returns the bytes whose hash is a member's point number n. The library's default has
-// the same bytes, but could change when a user upgrades the library.
+// pointKey returns the bytes that are hashed to position a member's nth point. It matches the
+// library's default, which could change when a user upgrades the library.
 func pointKey(name string, n int) []byte { return []byte(strconv.Itoa(n) + ":" + name) }
 
-// Builder builds one table after another. It keeps the library's circle, because a new one takes
-// quadratic time. The zero Builder is ready for use. It isn't safe for concurrent use.
+// A Builder builds successive tables. It reuses the library's hash circle, because building a new
+// circle takes quadratic time. The zero Builder is ready for use. It isn't safe for concurrent use.
 type Builder struct {
-	circle *consistent.Consistent // or nil
-	placed []member               // on the circle
+	circle *consistent.Consistent // nil before the first Build
+	placed []member               // the members currently on the circle
 }
 
 // assign returns the index of the owner of each partition. The members are sorted.
@@ -65,11 +65,11 @@ func (b *Builder) assign(members []member, load float64) (owners [Partitions]uin
 	return owners, nil
 }
 
-// place makes the circle have exactly these members.
+// updateCircle adds and removes members until the circle holds exactly the given ones.
 func (b *Builder) place(members []member, load float64) {
 	joined, left := without(members, b.placed), without(b.placed, members)
 	b.placed = members
-	// Each Add and Remove assigns all partitions again.
+	// Each Add and Remove reassigns all partitions, so rebuild the circle if many members changed.
 	if isNewCheaper := len(joined)+len(left) > len(members)/3; isNewCheaper {
 		b.circle = newCircle(members, load)
 		return

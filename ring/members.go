@@ -10,17 +10,17 @@ import (
 // long, and the shares would be too uneven: 500 members own 2 partitions on average.
 const MaxMembers = 500
 
-// ErrMembers is wrapped by every error of [New]. A repeated call with the same names gives the same
-// result.
+// ErrMembers is wrapped by every error from [New] and [Builder.Build]. Retrying with the same names
+// fails again.
 var ErrMembers = errors.New("ring: no table for these members")
 
 // member is the name of a member.
 type member string
 
-// String returns the identity of the member for the library.
+// String implements consistent.Member.
 func (m member) String() string { return string(m) }
 
-// without returns the members that aren't among the others, which are sorted.
+// without returns the members that aren't in others. others must be sorted.
 func without(members, others []member) []member {
 	return slices.DeleteFunc(slices.Clone(members), func(m member) bool {
 		_, found := slices.BinarySearch(others, m)
@@ -28,7 +28,7 @@ func without(members, others []member) []member {
 	})
 }
 
-// sorted checks the names, and returns the members in order.
+// sortedMembers validates the names and returns them as sorted members.
 func sorted(names []string) ([]member, error) {
 	if n := len(names); n == 0 || n > MaxMembers {
 		return nil, fmt.Errorf("%w: got %d, want 1 to %d", ErrMembers, n, MaxMembers)

@@ -1,8 +1,11 @@
-// Package ring is a part of package cluster, and not for users: its API may change in any release.
-// It assigns partitions to replicas.
+// Package ring assigns partitions to replicas:
 //
-//	table, err := ring.New([]string{"replica-a", "replica-b", "replica-c"})
-//	owner := table.Owner(ring.Partition(digest.Hi))
+//	var builder ring.Builder
+//	table, err := builder.Build(names, zones) // whenever the members change
+//	owner := table.OwnerIndex(partition)      // an index into the sorted names
+//	standby := table.Standby(partition)       // a name
+//
+// It is a part of package cluster, and not for users: its API may change in any release.
 //
 // The digest of a key belongs to one of 1024 partitions, and a [Table] assigns each partition to
 // one member. Package cluster/internal/ownership moves partitions to their assigned owners.
@@ -43,9 +46,9 @@ func Partition(hi uint64) int {
 type Table struct {
 	members  []member // sorted by name
 	owners   [Partitions]uint16
-	owned    []int // per member
+	owned    []int // number of partitions per member
 	hash     uint64
-	standbys [Partitions]uint16 // the owner, if a partition has no standby
+	standbys [Partitions]uint16 // indexes into members; the owner's if there is no standby
 }
 
 // New builds the table of the members with the given names, in any order. The error wraps
@@ -55,8 +58,9 @@ type Table struct {
 // lock during the call.
 func New(names []string) (*Table, error) { return new(Builder).Build(names, nil) }
 
-// Build is [New] for members with zones, by name. Zones change only the standbys, and not the Hash.
-// If few members have changed since the last call, the time is about linear in their total number.
+// Build returns the table for the named members; names must meet the conditions of [New]. zones
+// maps names to zones, which affect only the standbys, not the owners or the Hash. If few members
+// changed since the last call, Build takes time roughly linear in the number of members.
 func (b *Builder) Build(names []string, zones map[string]string) (*Table, error) {
 	members, err := sorted(names)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // Standby returns the name of the standby of partition p: its owner in the table without the whole
-// zone of its present owner. The result is "" in a table with one member.
+// zone of its current owner. The result is "" in a table with one member.
 func (t *Table) Standby(p int) string {
 	if t.standbys[p] == t.owners[p] {
 		return ""
@@ -16,9 +16,9 @@ func (t *Table) Standby(p int) string {
 	return t.members[t.standbys[p]].String()
 }
 
-// findStandbys predicts to whom the library would give each partition if its owner's zone failed.
-// Asking the library would take a table for each zone, and often each member is a zone. A test
-// compares the two.
+// findStandbys computes the member to which the library would assign each partition if the owner's
+// zone failed. It reimplements the algorithm, because the library would need one table per zone,
+// and often each member is its own zone. A test compares the two.
 func findStandbys(members []member, zones []zone, owners *[Partitions]uint16) [Partitions]uint16 {
 	standbys := *owners
 	if len(members) == 1 {
@@ -31,7 +31,7 @@ func findStandbys(members []member, zones []zone, owners *[Partitions]uint16) [P
 	points := pointsOf(members)
 	starts, loads := startsOf(points), make([]int, len(members))
 	for failed, size := range sizes {
-		// A quotient times a constant has equal bits on all architectures.
+		// Dividing and then multiplying rounds identically on all architectures, so replicas agree.
 		room := int(math.Ceil(Partitions / float64(len(members)-size) * maxLoad))
 		clear(loads)
 		for p, i := range starts {
@@ -48,7 +48,7 @@ func findStandbys(members []member, zones []zone, owners *[Partitions]uint16) [P
 	return standbys
 }
 
-// point is a place on the circle, and the index of the member that has it.
+// A point is a position on the circle, with the index of the member that it belongs to.
 type point struct {
 	hash   uint64
 	member uint16
@@ -68,7 +68,7 @@ func pointsOf(members []member) []point {
 	return points
 }
 
-// startsOf returns the index of the first point that each partition meets.
+// startPoints returns, for each partition, the index of the first point clockwise from its hash.
 func startsOf(points []point) []int {
 	starts := make([]int, Partitions)
 	var number [8]byte
@@ -80,11 +80,11 @@ func startsOf(points []point) []int {
 	return starts
 }
 
-// zone is a set of members that may fail together. It is the index of its first member.
+// A zone is a set of members that may fail together, identified by the index of its first member.
 type zone uint16
 
-// zonesOf returns the zone of each member. A member without a zone is a zone of its own. So is
-// every member if all have the same zone.
+// zonesOf returns the zone of each member. A member without a zone forms its own. If all members
+// share one zone, each is treated as a separate zone.
 func zonesOf(members []member, names map[string]string) []zone {
 	zones, byName := make([]zone, len(members)), map[string]zone{}
 	for i, m := range members {

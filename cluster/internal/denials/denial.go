@@ -9,14 +9,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// denial is one answer of an owner. Its methods say what follows from it for other requests.
+// A denial is a cached verdict in which the owner denied a request. Its methods derive the verdicts
+// for later requests.
 type denial struct {
 	rule    *limit.Rule
-	tokens  int64 // that the key lacks
+	tokens  int64 // tokens that the denied request needed
 	verdict store.Verdict
-	// The owner decided at an unknown time between these two. So the denial ends at asked +
-	// RetryAfter, and no request is denied too long. Clients are told to wait until answered +
-	// RetryAfter, and are then admitted.
+	// The owner decided at an unknown time between asked and answered. The denial expires at asked
+	// + RetryAfter, so that no request is denied for too long. Clients are told to wait until
+	// answered + RetryAfter, so that they don't retry too early.
 	asked, answered clock.Instant
 	epoch           int64 // the wall clock at time 0, for the ends of calendar windows
 	validity        validity
@@ -26,18 +27,18 @@ type denial struct {
 type validity uint8
 
 const (
-	invalid validity = iota // nothing: the key has got tokens since
-	stale                   // it stands in for a silent owner
-	fresh                   // it also spares the owner equal requests
+	invalid validity = iota // unusable: the key has gained tokens since
+	stale                   // usable only if the owner doesn't answer
+	fresh                   // also answers identical requests without asking the owner
 )
 
-// isAbout reports whether the owner would treat r like the request that it has denied. For another
-// cost it would compute another RetryAfter.
+// matches reports whether the owner would treat r like the request that it denied. The cost must be
+// equal too, because RetryAfter depends on it.
 func (d *denial) isAbout(r *store.Request) bool {
 	return isDecision(r) && d.tokens == needed(r) && d.rule.Encoded == r.Rule.Encoded
 }
 
-// repeats reports whether d answers a request that has arrived at the time now.
+// canAnswer reports whether d may answer r, which arrived at now, without asking the owner.
 func (d *denial) repeats(r *store.Request, now clock.Instant) bool {
 	lasts := max(0, now.Sub(d.asked)) < min(d.verdict.RetryAfter-r.MaxWait, maxAge)
 	return d.validity == fresh && d.isAbout(r) && lasts
@@ -51,7 +52,8 @@ func (d *denial) isInvalidatedBy(r *store.Request, v *store.Verdict, asked clock
 	return showsTokens && !mayBeEarlier
 }
 
-// waitFor returns the least RetryAfter that the owner would have given to another request.
+// minRetryAfter returns a lower bound on the RetryAfter that the owner would have returned for r at
+// the time of the denial.
 func (d *denial) waitFor(r *store.Request) time.Duration {
 	tokens, wait := needed(r), d.verdict.RetryAfter
 	switch {
@@ -75,7 +77,8 @@ func (d *denial) verdictAt(now clock.Instant) store.Verdict {
 	return v
 }
 
-// rest returns what is left of a duration after some time. The longest duration means never.
+// timeLeft returns d minus passed, but at least 0. The maximum duration means forever, and is
+// returned unchanged.
 func rest(d, passed time.Duration) time.Duration {
 	if d == math.MaxInt64 {
 		return d

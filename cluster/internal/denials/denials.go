@@ -1,5 +1,5 @@
-// Package denials remembers the owner's last denial of a key. So an asker can deny the same request
-// again without a message, and it knows a used-up key while the owner is silent.
+// Package denials caches the owner's last denial of each key. With it, an asker can deny the same
+// request again without a message, and recognize an exhausted key while the owner is silent.
 //
 //	defer cache.Leave(cache.Join(ctx, &request, asked, clock)) // waits during a flood
 //	if !cache.Lookup(&request, asked, &verdict) {
@@ -24,8 +24,8 @@ const (
 	// maxAge bounds the time for which a key stays denied here after a refund or a reset
 	// by another replica.
 	maxAge = 500 * time.Millisecond
-	// The digest of a key determines its set. A full set drops the key whose last denial is the
-	// oldest.
+	// The cache is set-associative: the digest of a key selects its set. A full set evicts the key
+	// with the oldest denial.
 	sets, setSize = 512, 8
 )
 
@@ -43,11 +43,13 @@ type set struct {
 type entry struct {
 	key store.Digest
 	denial
-	expectsDenials bool   // equal requests can share a denial, and none has waited for one in vain
-	probe          *Probe // or nil
+	// sharesDenials is true if identical requests may wait for a probe and share its denial. It is
+	// cleared when requests have waited for a probe that brought no denial.
+	expectsDenials bool
+	probe          *Probe // the probe in flight, or nil
 }
 
-// lock returns the locked set of a key, and the key's entry or nil.
+// lock locks the set of a key. It returns the set, and the key's entry or nil.
 func (c *Cache) lock(key store.Digest) (*set, *entry) {
 	s := &c.sets[key.Lo%sets]
 	s.mu.Lock()
@@ -59,7 +61,7 @@ func (c *Cache) lock(key store.Digest) (*set, *entry) {
 	return s, nil
 }
 
-// add returns an empty entry for another key. s.mu is held.
+// add returns an empty entry for a new key, evicting the oldest if the set is full. s.mu is held.
 func (s *set) add(key store.Digest) *entry {
 	if len(s.entries) < setSize {
 		e := &entry{key: key}
@@ -71,7 +73,7 @@ func (s *set) add(key store.Digest) *entry {
 	return oldest
 }
 
-// last returns the last denial of a key, or one that has ended.
+// lastDenial returns the cached denial of a key, or an invalid denial if there is none.
 func (c *Cache) last(key store.Digest) denial {
 	s, e := c.lock(key)
 	defer s.mu.Unlock()
@@ -81,11 +83,11 @@ func (c *Cache) last(key store.Digest) denial {
 	return e.denial
 }
 
-// Has reports whether the owner has denied a key, and no later answer has ended that.
+// Has reports whether the cache holds a denial of the key that no later answer has invalidated.
 func (c *Cache) Has(key store.Digest) bool { return c.last(key).validity != invalid }
 
-// Lookup returns true if the owner has denied an equal request a moment ago, and would still deny
-// it at the time now. Then v is the verdict.
+// Lookup reports whether the owner recently denied an identical request and would still deny it at
+// now. If so, it stores the verdict in v.
 func (c *Cache) Lookup(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	d := c.last(r.Digest)
 	if !d.repeats(r, now) {
@@ -95,8 +97,9 @@ func (c *Cache) Lookup(r *store.Request, now clock.Instant, v *store.Verdict) bo
 	return true
 }
 
-// LookupStale returns true if the last denial of the key, however old, shows that a Take or a Peek must
-// still be denied. Then v is the verdict. It is out of date after a reset or a refund elsewhere.
+// LookupStale reports whether the last denial of the key, however old, implies that a Take or Peek
+// must still be denied. If so, it stores the verdict in v. The result may be wrong after a reset or
+// refund on another replica.
 func (c *Cache) LookupStale(r *store.Request, now clock.Instant, v *store.Verdict) bool {
 	d := c.last(r.Digest)
 	if d.validity == invalid {
@@ -111,9 +114,9 @@ func (c *Cache) LookupStale(r *store.Request, now clock.Instant, v *store.Verdic
 	return true
 }
 
-// Observe notes the owner's verdict about a Take or a Peek, and ignores any other. The request was
-// sent at the time asked, and the answer came at the time answered. epoch is that of
-// clock.Timeline.
+// Observe records the owner's verdict for a Take or Peek. It ignores other operations and degraded
+// verdicts. asked is when the request was sent, answered is when the answer arrived, and epoch
+// comes from clock.Timeline.Epoch.
 func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
 	if !isDecision(r) || v.Degraded {
 		return
@@ -127,7 +130,9 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 		return
 	}
 	if asked <= s.changed {
-		return // A asks B and then resets the key, but reads B's two answers in the other order
+		// The denial may be outdated: A asks B and then resets the key, but reads B's two answers
+		// in reverse order.
+		return
 	}
 	if e == nil {
 		e = s.add(r.Digest)
@@ -142,7 +147,8 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 	}
 }
 
-// ObserveChange notes that this replica's Settle, Block or Reset was answered at the time now.
+// ObserveChange marks the key's denial as invalid or stale after a Settle, Block or Reset by this
+// replica. now is when the answer arrived.
 func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
 	s, e := c.lock(r.Digest)
 	defer s.mu.Unlock()
@@ -152,24 +158,26 @@ func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
 	case r.GivesBack():
 		e.validity = invalid
 	case e.validity == fresh:
-		e.validity = stale // its RetryAfter is too short now
+		e.validity = stale // the cached RetryAfter is now too short
 	}
 }
 
-// isRepeatable reports whether a denial may be given again without the owner.
+// isRepeatable reports whether a denial may be repeated without asking the owner.
 func isRepeatable(r *store.Request, v *store.Verdict) bool {
-	// The owner counts the denials of a limit for the penalties of the rule, and must hear of each,
-	// until a penalty has begun. A Peek also shows a penalty that only the next Take would begin.
+	// If the rule has penalties, the owner must see and count every denial until a penalty has
+	// begun. Only a Take proves that one has: a Peek also shows a penalty that the next Take would
+	// begin.
 	hasBegun := r.Op == store.Take && int(v.Limit) >= len(r.Rule.Parts)-r.Rule.Penalties
 	isCounted := r.Rule.Penalties > 0 && !hasBegun
-	// A request that can wait isn't told about the limits that would give it a turn.
+	// The verdict ignores limits that the request could have waited for. So its RetryAfter is sure
+	// to be the longest of all limits only if it exceeds MaxWait.
 	isLongestWait := v.RetryAfter > r.MaxWait
 	return isLongestWait && !isCounted
 }
 
 func isDecision(r *store.Request) bool { return r.Op == store.Take || r.Op == store.Peek }
 
-// needed returns the tokens without which a request is denied.
+// tokensNeeded returns the fewest tokens that the key must have for r to be allowed.
 func needed(r *store.Request) int64 {
 	if r.AtMost {
 		return min(r.Tokens, 1)

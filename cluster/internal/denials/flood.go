@@ -13,25 +13,28 @@ import (
 // which is exact for every request that had arrived before that denial expired.
 
 const (
-	// minProbeSize requests of a key can always ask at once, so an ordinary client never waits.
+	// minProbeSize is the number of requests per key that may always ask the owner concurrently, so
+	// that an ordinary client never waits.
 	minProbeSize = 4
-	// maxWaits is the number of probes that a request waits for. The denial of the first can be too
-	// old for it, but the second has begun after it arrived.
+	// maxProbeWaits bounds the probes that a request waits for. The first probe's denial may be too
+	// old for the request, but the second probe starts after the request arrived.
 	maxWaits = 2
 )
 
-// A Probe is the requests of a denied key that are asking its owner. The lock of the key's set
-// guards the fields.
+// A Probe is a group of requests that are asking the owner about a denied key. The lock of the
+// key's set guards the fields.
 type Probe struct {
 	key       store.Digest
 	size      int
-	wasDenied bool          // a denial of the key has arrived during the probe
-	done      chan struct{} // nil until a request waits. From then on nobody joins, so the probe ends
+	wasDenied bool // a denial of the key has arrived during the probe
+	// done is created by the first waiter, and closed when the probe ends. Once it exists, no more
+	// requests may join, so the probe is sure to end.
+	done chan struct{}
 }
 
-// Join lets a request ask the owner, or waits while enough equal requests do. It also returns if
-// ctx ends. Afterwards the caller tries Lookup with the time arrived, asks the owner if that fails,
-// and then calls Leave with the result, which may be nil.
+// Join adds a request to its key's probe, if it needs one. If the probe is full, Join waits until
+// the probe or ctx ends. The caller then tries Lookup with the time arrived, asks the owner on a
+// miss, and finally passes Join's result, which may be nil, to Leave.
 func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instant, now func() clock.Instant) *Probe {
 	for range maxWaits {
 		p, done := c.tryJoin(r, arrived, now())
@@ -47,7 +50,8 @@ func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instan
 	return nil
 }
 
-// tryJoin returns the probe that the request has joined, or the end of a full one, or neither.
+// tryJoin adds the request to its key's probe and returns the probe. If the probe is full, it
+// returns a channel that is closed when the probe ends. Both results are nil if no probe is needed.
 func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <-chan struct{}) {
 	s, e := c.lock(r.Digest)
 	defer s.mu.Unlock()
@@ -61,7 +65,7 @@ func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <
 	if p.done != nil {
 		return nil, p.done
 	}
-	// The margin covers the tokens that come back while the requests are on their way.
+	// The factor of 2 allows for tokens that are refilled while the requests are in flight.
 	if float64(p.size) >= minProbeSize+2*e.refilled(now) {
 		p.done = make(chan struct{})
 		return nil, p.done
@@ -70,14 +74,15 @@ func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <
 	return p, nil
 }
 
-// needsProbe reports whether a request has no denial yet, but could share that of an equal one.
+// needsProbe reports whether the cache can't answer r now, but r could share the next denial of an
+// identical request.
 func (e *entry) needsProbe(r *store.Request, arrived clock.Instant) bool {
 	wantsTurn := r.MaxWait > 0 // turns are given in the order of arrival
 	return e.expectsDenials && e.isAbout(r) && !wantsTurn && !e.repeats(r, arrived)
 }
 
-// refilled estimates for how many requests the key has got tokens since the denial. All of them
-// may ask at once, so a probe doesn't slow down a key with a high limit.
+// refilledRequests estimates how many requests the tokens refilled since the denial would admit.
+// That many may ask concurrently, so that a probe doesn't slow down a key with a high limit.
 func (d *denial) refilled(now clock.Instant) float64 {
 	v, age := &d.verdict, now.Sub(d.asked)
 	if age < v.RetryAfter {
@@ -88,7 +93,8 @@ func (d *denial) refilled(now clock.Instant) float64 {
 	return tokens / float64(max(d.tokens, 1))
 }
 
-// Leave ends a request's part in the probe that Join has returned.
+// Leave removes a request from the probe returned by Join, which may be nil. The last request to
+// leave wakes the waiters.
 func (c *Cache) Leave(p *Probe) {
 	if p == nil {
 		return
@@ -108,9 +114,10 @@ func (c *Cache) Leave(p *Probe) {
 	}
 	e.probe = nil
 	if hasWaiters && !p.wasDenied {
-		e.expectsDenials = false // the key was reset, or its owner is silent: more waiting is in vain
+		// The key was reset or its owner is silent, so stop making requests wait for probes.
+		e.expectsDenials = false
 	}
 }
 
-// LastDenied returns the time of the last denial of a key, even if that has ended, or 0.
+// LastDenied returns when the key was last denied, even if the denial is no longer valid, or 0.
 func (c *Cache) LastDenied(key store.Digest) clock.Instant { return c.last(key).answered }

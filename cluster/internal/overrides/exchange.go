@@ -10,25 +10,27 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// A replica sends its table to each member after a change, and to each new member. The answer is
-// the table of the receiver. So both are equal afterwards, also after a network split.
+// A replica pushes its table to every member after a change, and to each new member. The receiver
+// merges it and replies with the result, so both tables end up equal, even after a network split.
 
 const (
-	retryDelay         = 250 * time.Millisecond // after a failed call
-	clockCheckInterval = time.Minute            // the longest time until a step of the wall clock ends an override
+	retryDelay = 250 * time.Millisecond // wait before retrying a failed call
+	// clockCheckInterval bounds how long it takes to notice that a jump of the wall clock has
+	// expired an override.
+	clockCheckInterval = time.Minute
 )
 
 // member is what a Table knows about another replica.
 type member struct {
-	version   uint64 // of this table, which the member has confirmed
+	version   uint64 // the latest version of our table that the member confirmed
 	isCalling bool
 }
 
-// Wake makes Run look for members without the table. Call Wake after a change of the view.
+// Wake makes Run check for members that lack the current table. Call it when the view changes.
 func (t *Table) Wake() { t.wake.Send() }
 
-// Run ends the overrides in time, and sends the table to all members that lack changes, until ctx
-// ends. It sleeps while no override is in force.
+// Run expires overrides and sends the table to the members that are out of date, until ctx ends. It
+// sets no timer while no override is in force.
 func (t *Table) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		for _, id := range t.beginCalls(t.config.Members()) {
@@ -55,8 +57,8 @@ func (t *Table) untilNextEnd() (pause time.Duration, ok bool) {
 	return pause, ok
 }
 
-// beginCalls returns the members that need a call. Each has its own, so a silent one delays no
-// other.
+// beginCalls returns the members that are out of date and have no call in flight, and marks them as
+// being called. Each member gets a separate call, so a silent member delays no other.
 func (t *Table) beginCalls(members []replica.Incarnation) (due []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,14 +82,17 @@ func (t *Table) exchange(ctx context.Context, id replica.Incarnation) {
 	t.mu.Unlock()
 	answer, err := t.config.Call(ctx, id, table)
 	if err == nil {
-		_, _ = t.Merge(answer) // what is unreadable counts when the member sends it in a call of its own
+		// Ignore unreadable overrides here. They are counted when the member pushes its table to
+		// us.
+		_, _ = t.Merge(answer)
 	} else {
 		idle.Sleep(ctx, retryDelay)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.members[id]
-	if m.isCalling = false; err == nil {
+	m.isCalling = false
+	if err == nil {
 		m.version = version
 	}
 }

@@ -32,10 +32,10 @@ import (
 
 // The bounds of a table.
 const (
-	MaxPerScope = 1000 // overrides in force, of each scope
+	MaxPerScope = 1000 // overrides in force per scope
 	maxEnded    = 1000 // overrides that have ended
 	endedTTL    = 7 * 24 * time.Hour
-	maxBytes    = 2048 // of one override
+	maxBytes    = 2048 // encoded size of one override
 )
 
 // Errors of a Table.
@@ -48,8 +48,8 @@ var (
 type Config struct {
 	Members func() []replica.Incarnation // the other replicas
 	Call    func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error)
-	// Changed receives the overrides in force after each change, the oldest first; one call at a
-	// time.
+	// Changed is called after each change with the overrides in force, oldest first. Calls are
+	// never concurrent.
 	Changed func([]*pb.Override)
 	Wall    func() time.Time
 	Go      func(name string, f func())
@@ -58,8 +58,8 @@ type Config struct {
 
 // Entry is an override in a table.
 type Entry struct {
-	*pb.Override // never changes
-	// HasExpired says that this replica has seen the original end. That stays so if its clock steps
+	*pb.Override // immutable
+	// HasExpired is set once this replica's clock reaches Until. It stays set if the clock steps
 	// back.
 	HasExpired bool
 }
@@ -67,14 +67,14 @@ type Entry struct {
 // IsInForce reports whether the override has not ended.
 func (e Entry) IsInForce() bool { return !e.HasExpired && e.Ended == 0 }
 
-// scope says what an override is for. Each scope has its own room, so that the overrides of
-// customers can't keep an operator from switching a rule.
+// scope is what an override applies to. Each scope has its own capacity, so that overrides for
+// individual customers can't keep an operator from overriding a whole rule.
 type scope int
 
 const (
 	oneKey scope = iota
 	oneRule
-	allRules // each replaces the last, so there is always room
+	allRules // never fills up, because each override replaces the previous one
 )
 
 func (e Entry) scope() scope {
@@ -87,17 +87,17 @@ func (e Entry) scope() scope {
 	return allRules
 }
 
-// holds reports whether an entry takes room in the scope.
+// holds reports whether e counts toward the capacity of the scope.
 func (s scope) holds(e Entry) bool { return e.IsInForce() && e.scope() == s }
 
-// Table is the table of one replica. All methods are safe for concurrent use.
+// Table holds one replica's copy of the overrides. All methods are safe for concurrent use.
 type Table struct {
 	config Config
 	wake   idle.Signal
 
 	mu      sync.Mutex
-	entries map[uint64]Entry // by ID
-	version uint64           // rises with each change that the members need
+	entries map[uint64]Entry // keyed by override ID
+	version uint64           // incremented by each change that must be sent to the members
 	members map[replica.Incarnation]*member
 }
 
@@ -106,7 +106,8 @@ func New(c Config) *Table {
 	return &Table{config: c, wake: idle.NewSignal(), entries: map[uint64]Entry{}, members: map[replica.Incarnation]*member{}}
 }
 
-// Add gives an override its ID and its time, and ends those in force that it replaces.
+// Add assigns o an ID and a creation time, and stores it. It ends the overrides in force for the
+// same rule and key for which replaces returns true.
 func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (id uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,7 +119,7 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 	o.Id, o.Made = rand.Uint64(), t.config.Wall().UnixNano()
 	isRival := func(e Entry) bool { return e.IsInForce() && bytes.Equal(e.Rule, o.Rule) && bytes.Equal(e.Key, o.Key) }
 	for _, e := range t.sorted(isRival) {
-		o.Made = max(o.Made, e.Made+1) // the later one wins, also if the clock of this replica is behind
+		o.Made = max(o.Made, e.Made+1) // the new override must win, even if our clock is behind
 		if replaces(e.Override) {
 			t.end(e, o.By)
 		}
@@ -160,7 +161,7 @@ func (t *Table) List() []Entry {
 	return t.sorted(func(e Entry) bool { return e.Ended == 0 || e.Ended > since })
 }
 
-// count counts some entries. t.mu is held.
+// count returns the number of entries that satisfy isCounted. t.mu is held.
 func (t *Table) count(isCounted func(Entry) bool) (n int) {
 	for _, e := range t.entries {
 		if isCounted(e) {
@@ -170,14 +171,14 @@ func (t *Table) count(isCounted func(Entry) bool) (n int) {
 	return n
 }
 
-// sorted returns some entries, the oldest first. t.mu is held.
+// sorted returns the entries that satisfy isWanted, oldest first. t.mu is held.
 func (t *Table) sorted(isWanted func(Entry) bool) []Entry {
 	some := slices.DeleteFunc(slices.Collect(maps.Values(t.entries)), func(e Entry) bool { return !isWanted(e) })
 	slices.SortFunc(some, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Made, b.Made), cmp.Compare(a.Id, b.Id)) })
 	return some
 }
 
-// Encode returns the table for Merge. The result is the same until the table changes.
+// Encode serializes the table for Merge. It returns the same bytes until the table changes.
 func (t *Table) Encode() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -192,8 +193,8 @@ func (t *Table) encode() []byte {
 	return pb.Append(nil, &table)
 }
 
-// Merge adds what another table knows, and returns the result. It skips unreadable overrides, and
-// the error is then an unreadable.Items.
+// Merge merges an encoded table into t, and returns the encoding of the result. It skips unreadable
+// overrides, and reports them in an unreadable.Items error.
 func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	var table pb.Overrides
 	skipped := pb.ReadList(encoded, &table)
@@ -210,14 +211,15 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 		}
 	}
 	t.prune()
-	if isSame := func(a, b Entry) bool { return a.Override == b.Override }; !maps.EqualFunc(before, t.entries, isSame) {
+	isSame := func(a, b Entry) bool { return a.Override == b.Override }
+	if !maps.EqualFunc(before, t.entries, isSame) {
 		t.changed()
 	}
 	return t.encode(), skipped.Err()
 }
 
-// endsEarlier compares two versions of an override. If two operators have ended it, all replicas
-// name the same.
+// endsEarlier reports whether o was ended before known, another version of the same override. Ties
+// are broken by EndedBy, so that all replicas agree on which operator ended it.
 func endsEarlier(o, known *pb.Override) bool {
 	if o.Ended == 0 || known.Ended == 0 {
 		return o.Ended != 0
@@ -225,7 +227,8 @@ func endsEarlier(o, known *pb.Override) bool {
 	return cmp.Or(cmp.Compare(o.Ended, known.Ended), slices.Compare(o.EndedBy, known.EndedBy)) < 0
 }
 
-// changed must follow each change of the entries that the members lack. t.mu is held.
+// commitChange applies the table locally and schedules sending it to the members. Call it after
+// each change that the members need. t.mu is held.
 func (t *Table) changed() {
 	t.version++
 	t.prune()
@@ -241,8 +244,8 @@ func (t *Table) publish() {
 	t.config.Changed(inForce)
 }
 
-// prune notes which overrides have expired, and keeps the table within its bounds. All replicas drop
-// the same ones. t.mu is held.
+// prune marks expired overrides, and drops entries to keep the table within its bounds. All
+// replicas drop the same entries. t.mu is held.
 func (t *Table) prune() {
 	now, hasExpired := t.config.Wall().UnixNano(), false
 	for id, e := range t.entries {
@@ -251,7 +254,8 @@ func (t *Table) prune() {
 			t.entries[id] = e
 		}
 		if hasClockReturned := e.HasExpired && e.Until > now; hasClockReturned && e.Ended == 0 {
-			t.end(e, []byte("a step of the clock")) // or it would be in force at a replica that joins now
+			// End the override explicitly, or a replica that joins now would enforce it.
+			t.end(e, []byte("a step of the clock"))
 			t.version++
 			t.Wake()
 		}
@@ -270,8 +274,8 @@ func (t *Table) prune() {
 	}
 }
 
-// keepLast drops those of some entries that end first, so that n remain. Expired ones go
-// before all others, because no old table can bring them back.
+// trimTo keeps at most n of the entries that satisfy isChosen, dropping those that end first.
+// Expired entries are dropped before all others, because no old table can revive them.
 func (t *Table) keepLast(n int, isChosen func(Entry) bool) (dropped int) {
 	if t.count(isChosen) <= n {
 		return 0

@@ -8,22 +8,22 @@ import (
 )
 
 const (
-	// IDLifetime is enough for the report about a request to reach a slow owner, and the next copy
-	// its standby.
+	// ChargedIDTTL is how long the ID of a charged request is kept: long enough for a report of the
+	// request to reach a slow owner, and for the owner's next copy to reach the standby.
 	IDLifetime = 4 * time.Second
-	// maxIDs bounds the charges of one partition. Each takes 40 bytes.
+	// maxIDs bounds the charges kept per partition. Each takes 40 bytes.
 	maxIDs = 1024
 )
 
-// ChargedIDs has the last requests that owners have charged to the buckets of one partition. It
-// travels with the copies, so the owner after a crash charges no report for them, and can refund
-// those that were refused.
+// ChargedIDs lists the requests most recently charged to the buckets of one partition. It is sent
+// with each copy, so that after a crash the new owner doesn't charge these requests again when they
+// are reported, and can refund those that the asker refused.
 //
-// Only newer charges push old ones out, because a standby can't know how long a takeover will take.
-// The zero value is empty. It is not safe for concurrent use.
+// On a standby, old charges are dropped only when new ones arrive, because it can't know how long a
+// takeover will take. The zero value is empty. It is not safe for concurrent use.
 type ChargedIDs struct {
 	charges  []timedCharge // the oldest first
-	uncopied int           // the number of charges since TakeUncopied
+	uncopied int           // number of charges added since the last TakeUncopied
 }
 
 type timedCharge struct {
@@ -31,7 +31,7 @@ type timedCharge struct {
 	added clock.Instant
 }
 
-// Add adds charges that the buckets contain.
+// Add records charges that were already applied to the buckets.
 func (r *ChargedIDs) Add(now clock.Instant, charges ...RequestCharge) {
 	for _, c := range charges {
 		r.Expire(now)
@@ -43,11 +43,11 @@ func (r *ChargedIDs) Add(now clock.Instant, charges ...RequestCharge) {
 	}
 }
 
-// Expire drops the charges for which an owner expects no report any more.
+// Expire drops the charges older than ChargedIDTTL, for which no report is expected any more.
 func (r *ChargedIDs) Expire(now clock.Instant) {
 	first := slices.IndexFunc(r.charges, func(c timedCharge) bool { return now.Sub(c.added) <= IDLifetime })
 	if first < 0 {
-		*r = ChargedIDs{} // returns the memory after a flood
+		*r = ChargedIDs{} // free the array, which may have grown during a flood
 		return
 	}
 	r.charges = r.charges[first:]
@@ -56,7 +56,7 @@ func (r *ChargedIDs) Expire(now clock.Instant) {
 // All returns all charges.
 func (r *ChargedIDs) All() []RequestCharge { return r.last(len(r.charges)) }
 
-// TakeUncopied returns the charges since its last call.
+// TakeUncopied returns the charges added since it was last called.
 func (r *ChargedIDs) TakeUncopied() []RequestCharge {
 	charges := r.last(min(r.uncopied, len(r.charges)))
 	r.uncopied = 0
@@ -70,7 +70,7 @@ func (r *ChargedIDs) last(n int) (charges []RequestCharge) {
 	return charges
 }
 
-// Charged returns the largest charge for the same request, or 0.
+// Charged returns the largest charge recorded under asked.ID, or 0.
 func (r *ChargedIDs) Charged(asked RequestCharge) (tokens int64) {
 	for _, c := range r.charges {
 		if c.ID == asked.ID {

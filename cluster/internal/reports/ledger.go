@@ -8,33 +8,33 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// Ledger has the notes and reports of one replica about one partition. The zero Ledger is empty.
-// The owner's half, which charges each report once, is in partition/reports.go.
-// A Ledger is not safe for concurrent use.
+// A Ledger holds the charges and refunds that one replica must report for one partition. The
+// owner's side, which charges each report once, is in partition/reports.go. The zero Ledger is
+// empty. A Ledger is not safe for concurrent use.
 type Ledger struct {
-	Fresh        map[store.Digest]*Entry // in no report yet
-	Reports      []Report                // in order; only the first can be acknowledged
+	Fresh        map[store.Digest]*Entry // entries that aren't in a report yet
+	Reports      []Report                // oldest first; all but the first are unacknowledged
 	Written      uint64                  // the number of the last report
-	Acknowledged uint64
+	Acknowledged uint64                  // the number of the last acknowledged report
 	size         int
 }
 
-// Size returns the memory of all notes, in units of about 128 bytes.
+// Size returns the memory used by all entries, in units of about 128 bytes.
 func (l *Ledger) Size() int { return l.size }
 
-// NewEntry returns a note with one charge.
+// NewEntry returns an entry with one charge.
 func NewEntry(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) *Entry {
 	e := &Entry{Digest: d}
 	e.add(rule, c, t)
 	return e
 }
 
-// Add adds a charge to the fresh note of a key.
+// Add records a charge of a key for the next report.
 func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) {
 	l.change(d, func(e *Entry) { e.add(rule, c, t) })
 }
 
-// AddRefund adds a refund to the fresh note of a key.
+// AddRefund records a refund of a key for the next report.
 func (l *Ledger) AddRefund(rule *limit.Rule, d store.Digest, r Refund, t limit.Time) {
 	l.change(d, func(e *Entry) {
 		e.add(rule, RequestCharge{}, t)
@@ -57,13 +57,13 @@ func (l *Ledger) change(d store.Digest, change func(*Entry)) {
 	l.size += e.size()
 }
 
-// IsEmpty reports whether the Ledger has no note.
+// IsEmpty reports whether the Ledger has no entries.
 func (l *Ledger) IsEmpty() bool { return len(l.Fresh) == 0 && len(l.Reports) == 0 }
 
-// IsWaiting reports whether the owner must get a report.
+// HasUnacknowledged reports whether any entry still awaits the owner's acknowledgment.
 func (l *Ledger) IsWaiting() bool { return len(l.Fresh) > 0 || l.Written > l.Acknowledged }
 
-// Write puts the fresh notes into a report.
+// WriteReport moves the fresh entries, if any, into a new numbered report.
 func (l *Ledger) Write() {
 	if len(l.Fresh) == 0 {
 		return
@@ -73,20 +73,20 @@ func (l *Ledger) Write() {
 	l.Fresh = nil
 }
 
-// Acknowledge notes the owner's answer to all reports up to a number. That report itself stays,
-// because the owner may crash before its next copy.
+// Acknowledge records that the owner charged all reports up to and including number. It keeps the
+// last of these reports, because the owner may crash before its next copy to the standby.
 func (l *Ledger) Acknowledge(number uint64) {
 	l.Acknowledged = max(l.Acknowledged, number)
 	l.dropBefore(number)
 }
 
-// Forget drops all reports up to a number, because a copy has their charges.
+// Forget drops all reports up to and including number. Call it once a copy contains their charges.
 func (l *Ledger) Forget(number uint64) {
 	l.Acknowledged = max(l.Acknowledged, number)
 	l.dropBefore(number + 1)
 }
 
-// Clear drops all notes, because this replica has become the owner. The numbers go on.
+// Clear drops all entries when this replica becomes the owner. Report numbers are not reset.
 func (l *Ledger) Clear() { *l = Ledger{Written: l.Written, Acknowledged: l.Written} }
 
 func (l *Ledger) dropBefore(number uint64) {
@@ -98,7 +98,7 @@ func (l *Ledger) dropBefore(number uint64) {
 	}
 }
 
-// Entries returns the notes of all reports, and the fresh notes.
+// Entries returns the entries of all reports, followed by the fresh entries.
 func (l *Ledger) Entries() []*Entry { return l.EntriesAfter(0) }
 
 // Unreported returns the tokens that the owner hasn't acknowledged.
@@ -109,7 +109,8 @@ func (l *Ledger) Unreported() (tokens int64) {
 	return tokens
 }
 
-// EntriesAfter returns the notes of the reports after a number, and the fresh notes.
+// EntriesAfter returns the entries of the reports numbered higher than number, followed by the
+// fresh entries.
 func (l *Ledger) EntriesAfter(number uint64) (entries []*Entry) {
 	for _, r := range l.Reports {
 		if r.Number > number {

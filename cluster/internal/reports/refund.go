@@ -11,27 +11,28 @@ import (
 
 // A Refund lowers the charge of one request. These are the rules of refunds:
 //
-//  1. Only an owner makes a refund. One that misses the owner travels in a report.
+//  1. Only an owner applies a refund. If the owner can't be reached, the refund goes in a report.
 //  2. A receipt is valid whoever owns the key. If a crash has lost its charge, the key gains those
 //     tokens, but its usage never falls below zero.
 //  3. A refund keeps the time of its charge, so it frees no tokens of a later window. It also keeps
-//     the ID of its first attempt, so one owner makes it once.
+//     the ID of its first attempt, so the same owner never applies it twice.
 //  4. A refund must not overtake its charge, because it would be lost in a full bucket. So it names
 //     a recent degraded charge by its ID, and then their order doesn't matter. After a longer
 //     silence of the owner, refunds wait for the reports of all replicas (partition/refunds.go).
-//  5. A request that was refused after a silence has no receipt. It gets back only what the owner
-//     has charged under its ID, or a client would gain tokens by being refused.
+//  5. A request that was refused because the owner didn't answer has no receipt. It gets back only
+//     what the owner charged under its ID, or a client would gain tokens by being refused.
 type Refund struct {
-	RequestCharge               // to lower; with a receipt, its ID may be zero
+	RequestCharge               // the charge to lower; its ID may be zero if HasReceipt is set
 	Kept          int64         // the tokens that stay charged; less than Tokens
-	Time          clock.Instant // of the asker's decision, or of the request's turn in a queue
+	Time          clock.Instant // when the asker decided, or the request's turn in a queue
 	IsTurn        bool
 	HasReceipt    bool
-	Attempt       transport.ID // under which the owner may have got the refund as a request, or zero
+	Attempt       transport.ID // ID of a direct refund request that may have arrived, or zero
 }
 
-// Redeem marks the refund as made in the answers of an owner, and returns the charge that the owner
-// must lower to r.Kept, which may be none. ok is false if nobody knows the charge any more.
+// Redeem marks the refund as applied in the owner's answer cache. It returns the charge that the
+// owner must lower to r.Kept, which is zero if there is nothing to refund. ok is false if the
+// refund must be dropped, because the cache no longer shows whether it is owed.
 func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.Instant) (_ limit.Receipt, ok bool) {
 	receipt := limit.Receipt{Tokens: r.Tokens, Age: now.Sub(r.Time), IsTurn: r.IsTurn, HasMoved: true}
 	if r.Attempt != (transport.ID{}) {

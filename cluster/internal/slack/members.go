@@ -9,13 +9,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// members are the replicas that share the slack. The value never changes.
+// members is an immutable list of the replicas that share the slack.
 type members struct {
 	ids  []replica.Incarnation // sorted
-	self int                   // the place of this replica in ids, or -1
+	self int                   // index of this replica in ids, or -1
 }
 
-// SetMembers names the replicas that share the slack. If this replica isn't one of them, it has no
+// SetMembers sets the replicas that share the slack. If this replica isn't one of them, it has no
 // allowance.
 func (t *Table) SetMembers(ids []replica.Incarnation) {
 	ids = slices.Sorted(slices.Values(ids))
@@ -41,16 +41,17 @@ func (m *members) allowance(slack int64, d store.Digest) int64 {
 	return slack / n
 }
 
-// maxWarnings bounds the rules that Check remembers.
+// maxWarnings bounds the number of rules that WarnIfTooSmall warns about.
 const maxWarnings = 128
 
-// warnings are the names of the rules whose slack was too small.
+// warnings is the set of rule names that WarnIfTooSmall has already logged.
 type warnings struct {
 	rules sync.Map
 	count atomic.Int64
 }
 
-// Check logs a warning, once for each rule, if the slack is too small to give each replica a token.
+// WarnIfTooSmall logs a warning, once per rule, if the slack is too small to give each replica a
+// token.
 func (t *Table) Check(rule string, slack int64) {
 	replicas := len(t.members.Load().ids)
 	if slack >= int64(replicas) || t.warnings.count.Load() >= maxWarnings {

@@ -11,23 +11,23 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A report leaves at once if it is urgent, and otherwise in its owner's beat. In beat i of the wall
+// An urgent report is sent at once; any other waits for its owner's tick. In tick i of the wall
 // clock, all replicas report to member i mod N. So a replica sends ten batches a second in a
-// cluster of any size, and the owner gets all charges together and copies them to its standbys
-// once. A wrong clock only costs messages.
+// cluster of any size, and the owner receives all charges together and copies them to its standbys
+// once. A wrong clock only costs extra messages.
 
 const (
 	tick = 100 * time.Millisecond
-	// maxBatch is well below the number of answers that an owner remembers for each asker, so a
-	// report that must be repeated is charged once.
+	// maxBatch bounds the reports sent together. It is well below the number of answers that an
+	// owner caches per asker, so a retried report is charged only once.
 	maxBatch = 512
-	// maxUrgent bounds the queue of urgent keys. Further reports wait for their beat.
+	// maxUrgent bounds the queue of urgent keys. Further reports wait for their tick.
 	maxUrgent = 1024
-	// flushPollInterval is the time between two looks of Flush.
+	// flushPollInterval is how often Flush checks for unconfirmed tokens.
 	flushPollInterval = time.Millisecond
 )
 
-// batches are reports by owner.
+// batches groups reports by the owner to send them to.
 type batches map[replica.Incarnation][]*Report
 
 // Run sends the reports until ctx ends. It sleeps while there are none.
@@ -50,8 +50,9 @@ func (t *Table) Run(ctx context.Context) {
 	}
 }
 
-// isDueIn returns the test for the reports of beat i. A report also leaves if it has missed its
-// beat: the process was paused, the clock was set, or the owner is no member.
+// dueInTick returns a predicate that selects the reports to send in tick i. It also selects reports
+// that missed their tick because the process was paused, the clock was set, or the owner isn't a
+// member.
 func (t *Table) isDueIn(i int64) func(*Report) bool {
 	ids := t.members.Load().ids
 	var owner replica.Incarnation
@@ -64,7 +65,8 @@ func (t *Table) isDueIn(i int64) func(*Report) bool {
 	}
 }
 
-// markUrgent makes an open report urgent. r may be nil. The lock of its shard is held.
+// markUrgent schedules an open report to be sent at once. It ignores a nil or empty report. The
+// lock of the report's shard is held.
 func (t *Table) markUrgent(r *Report) {
 	if r.size() == 0 || r.state != open || r.isUrgent {
 		return
@@ -81,8 +83,8 @@ func (t *Table) sendSoon(d store.Digest) {
 	}
 }
 
-// collectUrgent adds the urgent reports to the batches. If the key's previous report is still under
-// way, Confirm queues the key again.
+// collectUrgent adds the urgent reports to the batches. It skips a key whose previous report is
+// still in flight; Confirm queues that key again.
 func (t *Table) collectUrgent(due batches) {
 	for range len(t.urgent) {
 		d := <-t.urgent
@@ -124,8 +126,8 @@ func (t *Table) send(due batches) {
 	}
 }
 
-// Flush sends all tokens, and waits until they are confirmed or ctx ends. Config.IsLeaving must be
-// true.
+// Flush sends all reports that hold tokens, and waits until they are confirmed or ctx ends.
+// Config.IsLeaving must already return true.
 func (t *Table) Flush(ctx context.Context) {
 	for t.Metrics().Unconfirmed > 0 {
 		due := batches{}

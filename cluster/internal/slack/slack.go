@@ -17,7 +17,7 @@
 // comes again, counts twice. That errs on the strict side, by at most one allowance.
 //
 // slack.go admits requests, report.go follows a report from its first token to its confirmation,
-// and schedule.go decides when reports leave.
+// and schedule.go decides when reports are sent.
 package slack
 
 import (
@@ -39,7 +39,7 @@ const (
 	// bytes. The requests of further keys go to their owners.
 	MaxKeys = shardCount * shardKeys
 
-	// sweepInterval is the time between two searches of a shard for keys that are no longer tight.
+	// sweepInterval is the minimum time between two scans of a shard for idle keys.
 	sweepInterval = time.Second
 )
 
@@ -50,28 +50,29 @@ type Config struct {
 	Owner func(partition int) replica.Incarnation
 	// Send sends a batch of reports to their owner, and calls Table.Confirm for each. It may block.
 	Send func(owner replica.Incarnation, reports []*Report)
-	// IsLeaving ends all allowances. It is called under a lock, and once true, it stays true.
+	// IsLeaving reports whether this replica is leaving, in which case Admit admits nothing. It is
+	// called under a lock. Once it returns true, it must keep doing so.
 	IsLeaving func() bool
 	Now       func() clock.Instant
 	Go        func(name string, f func())
 	Log       *slog.Logger
 }
 
-// Table has the allowances of one replica. It is safe for concurrent use.
+// Table tracks the allowances of one replica. It is safe for concurrent use.
 type Table struct {
 	config  Config
 	members atomic.Pointer[members]
 	shards  [shardCount]shard
 
 	opened atomic.Int64      // the number of open reports
-	urgent chan store.Digest // keys whose reports shouldn't wait for the beat
-	wake   idle.Signal       // of Run
+	urgent chan store.Digest // keys whose reports shouldn't wait for their tick
+	wake   idle.Signal       // wakes Run
 
-	unanswered atomic.Int64 // tokens
+	unanswered atomic.Int64 // total tokens in reports that the owner didn't answer
 	warnings   warnings
 }
 
-// shard has some of the keys. Its lock also guards their reports.
+// A shard holds a subset of the keys. Its lock also guards their reports.
 type shard struct {
 	mu        sync.Mutex
 	keys      map[store.Digest]*key
@@ -79,16 +80,17 @@ type shard struct {
 	nextSweep clock.Instant
 }
 
-// key is a key that is tight or has unconfirmed tokens. All other keys have their whole allowance.
+// key is the state of a key that is tight or has unconfirmed tokens. A key without such state has
+// its whole allowance.
 type key struct {
-	open *Report // collects the admitted tokens; or nil
-	sent *Report // waits for the owner's answer; or nil
+	open *Report // the report that collects admitted tokens, or nil
+	sent *Report // the report that awaits the owner's answer, or nil
 
 	tightUntil clock.Instant
-	// awaitsOwner means that the owner hasn't answered a report. It may not know the tokens yet, so
-	// the key has no allowance until the owner answers again.
+	// awaitsOwner is set when a report goes unanswered. The owner may not have charged the tokens
+	// yet, so the key has no allowance until the owner answers again.
 	awaitsOwner bool
-	// lastBadNews is the last time at which the key was found tight or the owner silent.
+	// lastRestricted is when the key was last found tight or its owner silent.
 	lastBadNews clock.Instant
 }
 
@@ -114,7 +116,7 @@ func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 	allowance := t.members.Load().allowance(r.Rule.Slack, r.Digest)
 	s := t.lock(r.Digest)
 	defer s.mu.Unlock()
-	if t.config.IsLeaving() { // under the lock, or Flush could miss the tokens
+	if t.config.IsLeaving() { // check under the lock, or Flush could miss the tokens
 		return nil
 	}
 	k := s.keys[r.Digest]
@@ -125,14 +127,16 @@ func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 		return nil
 	}
 	if !k.fits(r, allowance, now) {
-		t.markUrgent(k.open) // the owner should know our charges, and its answer frees the allowance
+		// Report now: the owner should know our charges, and its answer frees the allowance.
+		t.markUrgent(k.open)
 		return nil
 	}
 	if k.open == nil {
 		t.openReport(s, k, r, now)
 	}
 	k.open.tokens += r.Tokens
-	if k.open.tokens > max(1, allowance/2) { // the other half lasts until the answer is there
+	// Report when half the allowance is used; the other half covers the wait for the answer.
+	if k.open.tokens > max(1, allowance/2) {
 		t.markUrgent(k.open)
 	}
 	return k.open
@@ -182,8 +186,8 @@ func (s *shard) sweep(now clock.Instant) {
 	}
 }
 
-// Observe learns from a verdict whether the key is tight. The request was first sent at the time
-// asked.
+// Observe records whether a verdict shows the key to be tight. asked is when the request was first
+// sent.
 func (t *Table) Observe(r *store.Request, v store.Verdict, asked, now clock.Instant) {
 	if r.Rule.Slack == 0 || v.Degraded {
 		return
@@ -194,7 +198,7 @@ func (t *Table) Observe(r *store.Request, v store.Verdict, asked, now clock.Inst
 	}
 }
 
-// Block makes a key tight because this replica has blocked it.
+// Block marks a key as tight for the length of a block that this replica has placed on it.
 func (t *Table) Block(d store.Digest, length time.Duration, now clock.Instant) {
 	t.observe(d, length, 0, now)
 }
@@ -204,8 +208,8 @@ func (t *Table) observe(d store.Digest, tight time.Duration, asked, now clock.In
 	defer s.mu.Unlock()
 	k := s.keys[d]
 	if k == nil && tight > 0 {
-		// If there is no room, the bound holds all the same: an unknown key hasn't used its
-		// allowance.
+		// If the shard is full, the key stays untracked. The overshoot is still bounded, because an
+		// untracked key hasn't used its allowance.
 		k = s.add(d, now)
 	}
 	if k != nil {
@@ -213,8 +217,8 @@ func (t *Table) observe(d store.Digest, tight time.Duration, asked, now clock.In
 	}
 }
 
-// tightTime returns the time for which a verdict of the owner makes its key tight, or 0. The Delay
-// of a report is the rest of a block.
+// tightPeriod returns how long the owner's verdict makes its key tight, or 0. In the verdict for a
+// report, Delay is the remaining time of a block.
 func tightTime(v store.Verdict, slack int64) time.Duration {
 	hasPlenty := v.Allowed && v.Remaining >= slack && v.Delay == 0
 	if hasPlenty {
@@ -223,10 +227,11 @@ func tightTime(v store.Verdict, slack int64) time.Duration {
 	return max(v.ResetAfter, v.Delay, 1)
 }
 
-// observe notes an answer of the owner.
+// observe records an answer from the owner that makes the key tight for the given time, or shows
+// enough tokens if tight is 0.
 func (k *key) observe(tight time.Duration, asked, now clock.Instant) {
-	// Answers can overtake each other. Only one that was asked for after the last bad news is sure
-	// to be newer.
+	// Answers can arrive out of order. An answer may lift a restriction only if its request was
+	// sent after the restriction was recorded.
 	isNewer := asked > k.lastBadNews
 	if isNewer {
 		k.awaitsOwner = false
@@ -247,7 +252,7 @@ type Metrics struct {
 	Unanswered    int64
 }
 
-// Metrics returns the present state. It looks at every key.
+// Metrics returns the current metrics. It scans every key.
 func (t *Table) Metrics() Metrics {
 	m := Metrics{MaxKeys: MaxKeys, Unanswered: t.unanswered.Load()}
 	now := t.config.Now()

@@ -14,17 +14,17 @@ import (
 // maxQueue bounds the waiting callers of each key on a replica.
 const maxQueue = 10_000
 
-// caller waits for an answer of the owner, or in key.queue for a slot. Table.mu guards all fields
-// but done.
+// A caller is a request that waits for the owner's answer or, in key.queue, for a free slot.
+// Table.mu guards all fields except done.
 type caller struct {
-	wantsSlot bool          // a slot; otherwise the owner only hears the numbers
-	asked     clock.Instant // the time of the call
-	limit     func() int64  // in key.queue: the present limit
+	wantsSlot bool          // false if the caller only updates the owner's counts
+	asked     clock.Instant // when the caller arrived
+	limit     func() int64  // returns the current limit; set only for callers in key.queue
 	gone      bool          // the caller no longer waits
 	answered  bool
 	granted   bool
 	remaining int64
-	done      chan struct{} // closed after the answer, or in key.queue with the slot
+	done      chan struct{} // closed when the owner answers, or a queued caller gets its slot
 }
 
 // isObsolete reports whether the owner needn't be asked for this caller any more.
@@ -32,7 +32,7 @@ func (c *caller) isObsolete(now clock.Instant) bool {
 	if c.wantsSlot {
 		return c.gone
 	}
-	return now.Sub(c.asked) > renewal // from now on the renewals repeat the numbers
+	return now.Sub(c.asked) > renewal // the periodic renewals take over from here
 }
 
 // Acquire asks the owner of a key for one of limit slots. Acquire doesn't wait until a slot
@@ -81,7 +81,7 @@ func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (r
 	return c.remaining, t.releaseOnce(k), nil
 }
 
-// leave removes a caller from the queue. The result is false if the caller has got a slot.
+// leaveQueue removes c from the queue. It returns false if c was already granted a slot.
 func (t *Table) leave(k *key, c *caller) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,11 +94,11 @@ func (t *Table) leave(k *key, c *caller) bool {
 	return true
 }
 
-// AcquireShare takes a slot without the owner, if fewer than share requests of the key run
-// on this replica. The owner hears of the request with the next message.
+// AcquireShare takes a slot without asking the owner, if fewer than share requests of the key are
+// running on this replica. The next usage reports the request to the owner.
 func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaining int64, release func()) {
 	if share == 0 {
-		return false, 0, func() {} // without a key, which nobody deletes after Close
+		return false, 0, func() {} // don't add the key: after Close, nothing would delete it
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,13 +110,13 @@ func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaini
 	return true, share - k.running, t.releaseOnce(k)
 }
 
-// releaseOnce returns a function that ends a running request. The first call has an effect.
+// releaseOnce returns a function that frees one slot of k. Only its first call has an effect.
 func (t *Table) releaseOnce(k *key) func() {
 	return sync.OnceFunc(func() {
 		t.mu.Lock()
 		k.running--
-		if t.hasStopped() { // the owner forgets this replica by itself
-			if k.running == 0 { // renew no longer runs
+		if t.hasStopped() { // send nothing; our usage will expire at the owner
+			if k.running == 0 { // delete the key here, since renew no longer runs
 				delete(t.keys[k.digest.Partition()], k.digest)
 			}
 			t.mu.Unlock()
@@ -128,10 +128,11 @@ func (t *Table) releaseOnce(k *key) func() {
 	})
 }
 
-// wait returns false if the owner has not answered before ctx ended or within Config.Timeout.
+// awaitAnswer waits for the owner's answer to c. It returns false if ctx ends or Config.Timeout
+// passes first.
 func (t *Table) wait(ctx context.Context, c *caller) (answered bool) {
 	select {
-	case <-c.done: // this replica is the owner
+	case <-c.done: // already answered, as when this replica is the owner
 	default:
 		ctx, cancel := t.Lag.WithTimeout(ctx, t.Timeout)
 		idle.Wait(ctx, c.done)

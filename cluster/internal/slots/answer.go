@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/lag"
 )
 
-// HandleCall answers a payload from Config.Call of another replica.
+// HandleCall handles a payload that another replica sent with Config.Call, and returns the reply.
 func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte, now clock.Instant) ([]byte, error) {
 	if kind == CensusKind {
 		return t.answerCensus(payload, now)
@@ -33,37 +33,39 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 	return appendAnswers(nil, answers...), err
 }
 
-// answer answers the usage of another replica, if this replica owns the partition and no later
-// usage is known.
+// handleUsage records another replica's usage and returns the answer. The answer is undecided if
+// this replica can't grant the partition's slots, or holds a newer usage from the sender.
 func (t *Table) answer(from replica.Incarnation, u usage, now clock.Instant) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.census.open[u.Digest.Partition()] > 0 {
-		// With a long timeout, the usages that a census has found would expire before it ends.
+		// Keep the sender's usage alive. With a long timeout, the usages collected by a census
+		// would otherwise expire before the census ends.
 		t.key(u.Digest).renew(from, now)
 	}
 	if !t.decides(u.Digest.Partition()) {
 		return answer{}
 	}
 	u = u.receivedAt(now)
-	// If either replica is starved, the next renewal comes late. Its requests still run meanwhile.
+	// Extend the TTL if either replica is starved: the next renewal will be late, and the requests
+	// keep running meanwhile.
 	asked := min(u.Expire.Sub(now), lifetime+lag.MaxTimeout)
 	u.Replica, u.Granted, u.Expire = from, 0, now.Add(max(asked, lifetime)+t.Lag.Grace())
 	return t.decide(t.key(u.Digest), u, now)
 }
 
-// renew begins the lifetime of a replica's usage again, if it has one.
+// extendUsage restarts the TTL of a replica's usage, if there is one.
 func (k *key) renew(id replica.Incarnation, now clock.Instant) {
 	if i := k.indexOf(id); i >= 0 {
 		k.usages[i].Expire = now.Add(lifetime)
 	}
 }
 
-// decide notes a usage and grants the free slots: first to waiting callers of all replicas, then to
-// the callers in u.Wanted. t.mu is held.
+// decide records a usage and grants the free slots: first to the queued callers of all replicas,
+// then to the callers counted in u.Wanted. t.mu is held.
 func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 	if i := k.indexOf(u.Replica); i >= 0 && k.usages[i].Number == u.Number {
-		return k.answerTo(u.Replica, now) // the first answer was lost
+		return k.answerTo(u.Replica, now) // a duplicate usage: repeat the lost answer
 	}
 	if !k.recordUsage(u) {
 		return answer{}
@@ -76,8 +78,8 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 	return k.answerTo(u.Replica, now)
 }
 
-// grant grants free slots to waiting callers of all replicas, in the order of the calls. asks is
-// the replica whose usage is being decided, or 0. t.mu is held.
+// grantToWaiters grants free slots to the queued callers of all replicas, in order of arrival.
+// asker is the replica whose usage is being answered, or 0. t.mu is held.
 func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
 	for {
 		if asks != t.Self {
@@ -96,7 +98,7 @@ func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
 		u.Granted += granted
 		u.Waiting -= granted
 		switch id := u.Replica; id {
-		case asks: // gets the slots with the answer to its usage
+		case asks: // the answer to the asker's usage will carry the slots
 		case t.Self:
 			t.accept(k, k.answerTo(t.Self, now), nil, now)
 		default:
@@ -143,8 +145,8 @@ func (k *key) answerTo(id replica.Incarnation, now clock.Instant) answer {
 	return a
 }
 
-// pushGrants tells another replica about slots for its waiting callers. The reply is that
-// replica's next usage, which may get further slots.
+// pushGrants sends another replica the slots granted to its queued callers. The reply is that
+// replica's next usage, which may be granted further slots.
 func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 	t.mu.Lock()
 	a := k.answerTo(to, t.Now())
@@ -158,9 +160,10 @@ func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 	}
 }
 
-// deliver sends an answer until it arrives, and returns the reply. An owner that has just joined
-// may not know the receiver yet, and meanwhile the slot is idle. deliver gives up when the
-// receiver's next renewal is due, because that makes the owner grant the slot again.
+// deliver sends an answer, retrying until it arrives, and returns the reply. Retries are needed
+// because an owner that has just joined may not know the receiver yet, which would leave the slot
+// idle. deliver gives up after renewalInterval, because the receiver's next renewal makes the owner
+// grant the slot again.
 func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	began := t.Now()
 	for t.Now().Sub(began) < renewal && !t.hasStopped() {
@@ -174,12 +177,13 @@ func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	return nil
 }
 
-// indexOf returns the place of a replica in k.usages, or -1.
+// indexOf returns the index of a replica's usage in k.usages, or -1.
 func (k *key) indexOf(id replica.Incarnation) int {
 	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == id })
 }
 
-// recordUsage replaces the usage of a replica. The result is false if a later usage is known.
+// recordUsage stores u as the latest usage of its replica. It returns false if u or a newer usage
+// is already stored.
 func (k *key) recordUsage(u usage) bool {
 	switch i := k.indexOf(u.Replica); {
 	case i < 0:
@@ -192,9 +196,9 @@ func (k *key) recordUsage(u usage) bool {
 	return true
 }
 
-// Append appends to b all known usages of a partition. The next owner needs the list of the
-// previous owner, or after a crash the lists of all replicas. The previous owner calls Append
-// after Config.Owned has become false. Then the list has every granted slot.
+// Append appends all known usages of a partition to b. The next owner needs this list from the
+// previous owner or, after a crash, from all replicas. The previous owner must call Append after
+// Config.Owned has become false, so that the list includes every granted slot.
 func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -210,8 +214,8 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	return b
 }
 
-// Merge adds a list that Append has made on another replica. Call it before Config.Owned becomes
-// true. Merge skips unreadable usages, and the error is an unreadable.Items.
+// Merge adds the usages that Append encoded on another replica. Call it before Config.Owned becomes
+// true. It skips unreadable usages, and reports them in an unreadable.Items error.
 func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 	uncounted, err := t.mergeUsages(b, now)
 	if len(uncounted) > 0 {
@@ -220,7 +224,8 @@ func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 	return err
 }
 
-// mergeUsages adds the usages of a list, of any partitions.
+// mergeUsages records the usages encoded in b, which may span several partitions. It returns the
+// replicas whose usages may be missing because the sender's census was unfinished.
 func (t *Table) mergeUsages(b []byte, now clock.Instant) (uncounted []replica.Incarnation, _ error) {
 	list, uncounted, err := readableUsages(b)
 	t.mu.Lock()

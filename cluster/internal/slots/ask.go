@@ -8,14 +8,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// retryBackoff returns the pause before a message is sent again, for example while the ownership
-// moves: an eighth of the time since the first try.
+// retryBackoff returns the delay before a message is resent, for example while the partition moves:
+// an eighth of the time since the first try, and at least 2 ms.
 func (t *Table) retryBackoff(firstTry clock.Instant) time.Duration {
 	return max(2*time.Millisecond, t.Now().Sub(firstTry)/8)
 }
 
-// syncUsage tells the owner the numbers of running and waiting requests. If wantsSlot is true, the caller
-// asks for a slot at once. t.mu is held.
+// syncUsage schedules a call that sends the key's usage to the owner, and returns a caller that
+// receives the answer. If wantsSlot is true, the call also asks for a slot without queueing.
+// t.mu is held.
 func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
 	c := &caller{wantsSlot: wantsSlot, asked: t.Now(), done: make(chan struct{})}
 	k.callers = append(k.callers, c)
@@ -23,8 +24,8 @@ func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
 	return c
 }
 
-// ask asks the owner of a key on behalf of all callers. While a call is under way, the callers
-// wait for the next call. t.mu is held.
+// ask sends the key's usage to its owner on behalf of all pending callers. It does nothing while a
+// call is in flight; endCall then starts the next one. t.mu is held.
 func (t *Table) ask(k *key) {
 	if k.isAsking() {
 		return
@@ -38,7 +39,8 @@ func (t *Table) ask(k *key) {
 	t.Go("slots", func() { t.send(t.Owner(p), []*key{k}) })
 }
 
-// prepare makes the usage for the next call about a key. t.mu is held.
+// prepareCall builds the usage for the next call about a key, and marks it and the pending callers
+// as in flight. t.mu is held.
 func (t *Table) prepare(k *key, now clock.Instant) {
 	k.asking = slices.DeleteFunc(k.callers, func(c *caller) bool { return c.isObsolete(now) })
 	k.callers = nil
@@ -52,8 +54,8 @@ func (t *Table) prepare(k *key, now clock.Instant) {
 	k.inFlight = u
 }
 
-// usage returns the present usage of a key by this replica. All answers to earlier usages become
-// void. t.mu is held.
+// newUsage returns this replica's current usage of a key under a new sequence number, which
+// invalidates all answers to earlier usages. t.mu is held.
 func (t *Table) usage(k *key, now clock.Instant) usage {
 	t.number++
 	k.number, k.granted = t.number, 0
@@ -69,7 +71,7 @@ func (t *Table) usage(k *key, now clock.Instant) usage {
 	return u
 }
 
-// send sends the prepared usages of some keys in one call.
+// send sends the prepared usages of keys in one call, and applies the answers.
 func (t *Table) send(to replica.Incarnation, keys []*key) {
 	now := t.Now()
 	usages := make([]usage, len(keys))
@@ -91,12 +93,13 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 	}
 }
 
-// endCall ends a call about a key. If nobody has decided, the callers ask again after a pause.
-// t.mu is held.
+// endCall applies the answer to the key's call in flight. If the answer is undecided or outdated,
+// the callers retry after a backoff. t.mu is held.
 func (t *Table) endCall(k *key, a answer) {
 	asked, callers := k.inFlight, k.asking
 	k.inFlight, k.asking = usage{}, nil
-	// After a later usage, a new owner may count on that one, which lacks the slots of this answer.
+	// Discard the answer if we have issued a newer usage. A new owner may rely on the newer usage,
+	// which doesn't include the slots granted by this answer.
 	isVoid := k.number != asked.Number
 	if !a.Decided || isVoid {
 		k.callers = append(callers, k.callers...)
@@ -114,7 +117,7 @@ func (t *Table) endCall(k *key, a answer) {
 		c.answered, c.remaining = true, a.Free
 		close(c.done)
 	}
-	// Slots are left over after a caller has gone. The next call gives them back.
+	// Slots are left over if a caller stopped waiting. The next call returns them to the owner.
 	if left > 0 || len(k.callers) > 0 {
 		t.ask(k)
 	}
@@ -129,12 +132,13 @@ func (t *Table) askLater(k *key, pause time.Duration) {
 	}
 }
 
-// accept gives the granted slots to the queue, and then to callers. The result is the number of
-// slots without a caller. t.mu is held.
+// acceptGrants hands the slots granted by a to the queue first, and then to callers. It returns the
+// number of slots left unused. t.mu is held.
 func (t *Table) accept(k *key, a answer, callers []*caller, now clock.Instant) (left int64) {
 	left = a.Granted - k.granted // a second answer to a usage includes the slots of the first
 	k.granted = max(k.granted, a.Granted)
-	lastInTurn := now.Add(a.Before) // later callers come after a caller of another replica
+	// Callers that arrived after this time must wait behind a caller of another replica.
+	lastInTurn := now.Add(a.Before)
 
 	for left > 0 && len(k.queue) > 0 && k.queue[0].asked <= lastInTurn {
 		first := k.queue[0]
@@ -154,14 +158,14 @@ func (t *Table) accept(k *key, a answer, callers []*caller, now clock.Instant) (
 	return left
 }
 
-// start gives a slot to a caller.
+// assignSlot gives a slot to c and counts its request as running.
 func (k *key) start(c *caller) {
 	c.granted = true
 	k.running++
 }
 
-// acceptLater accepts slots that the owner has granted some time after the last usage. It returns
-// the next usage, or none if that travels in a call of this replica.
+// acceptPushedGrants accepts slots that the owner sent with pushGrants. It returns this replica's
+// next usage for the reply, or nil if no usage is needed or a separate call carries it.
 func (t *Table) acceptLater(a answer) []usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -176,11 +180,12 @@ func (t *Table) acceptLater(a answer) []usage {
 	}
 	switch {
 	case unused > 0:
-		// Others may wait for these slots. The sender may have handed the key over by the time of
-		// our reply, so give them back by a call, which is repeated until an owner has heard it.
+		// Others may be waiting for these slots. The sender may no longer own the key when our
+		// reply arrives, so return them in a separate call, which is retried until an owner
+		// answers.
 		t.syncUsage(k, false)
 		return nil
-	case k.isAsking(): // with another usage, the answer to that call would become void
+	case k.isAsking(): // a new usage would invalidate the answer to that call
 		return nil
 	}
 	return []usage{t.usage(k, now).sentAt(now)}

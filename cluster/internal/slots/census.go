@@ -14,46 +14,48 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// After a crash, the members bring their running requests to the next owner with their consent. The
-// replicas that only ask have no say in a takeover. So the new owner asks them for theirs, and
-// grants no slot meanwhile. If it leaves in that time, the next owner asks again.
+// After a crash, each member sends its usages to the next owner along with its consent to the
+// claim. AskOnly replicas take no part in claims, so the new owner collects their usages in a
+// census, and grants no slot until the census ends. If it hands the partition over in the meantime,
+// the next owner repeats the census.
 
-// CensusTimeouts is the time for a call of the census, in multiples of Config.Timeout. It may have
-// to open a connection to a slow replica. A longer silence counts as a network split.
+// CensusTimeoutFactor is the timeout of a census call, as a multiple of Config.Timeout. The call
+// may have to connect to a slow replica first. A longer silence is treated as a network split.
 const CensusTimeouts = 4
 
-// gatherDelay is how long a count waits for further partitions.
+// censusBatchDelay is how long a census waits for more partitions to join its batch.
 const gatherDelay = 20 * time.Millisecond
 
-// census is the state of those questions. Table.mu guards it.
+// census tracks the censuses that are scheduled or running. Table.mu guards it.
 type census struct {
-	open [ring.Partitions]int // the number of counts that haven't ended
-	// The next count has these partitions and replicas. A takeover has hundreds of partitions,
-	// which share the calls.
+	open [ring.Partitions]int // number of unfinished censuses per partition
+	// The next batch: the partitions to count and the replicas to ask. A takeover involves hundreds
+	// of partitions, which share one call per replica.
 	partitions []uint32
 	at         []replica.Incarnation
 }
 
-// decides reports whether this replica grants the slots of a partition now. t.mu is held.
+// canGrant reports whether this replica may grant slots in a partition: it is the owner, and no
+// census is pending. t.mu is held.
 func (t *Table) decides(partition int) bool {
 	return t.census.open[partition] == 0 && t.Owned(partition)
 }
 
-// InCensus reports whether a census of the partition is under way.
+// InCensus reports whether a census of the partition is in progress.
 func (t *Table) InCensus(partition int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.census.open[partition] > 0
 }
 
-// StartCensus asks some replicas for their running requests in a partition, in the background. Call it
+// StartCensus asks the given replicas for their usages in a partition, in the background. Call it
 // before Config.Owned becomes true.
 func (t *Table) StartCensus(partition int, at []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.census
 	c.open[partition]++
-	if len(c.partitions) > 0 { // the list of a former owner may differ from ours
+	if len(c.partitions) > 0 { // take the union, since a former owner may name other replicas
 		at = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.at, at))))
 	}
 	c.partitions, c.at = append(c.partitions, uint32(partition)), at
@@ -62,8 +64,8 @@ func (t *Table) StartCensus(partition int, at []replica.Incarnation) {
 	}
 }
 
-// runCensus doesn't wait for earlier counts, because a replica that has vanished makes each take its
-// whole time.
+// runCensus collects the usages for the next batch of partitions. It doesn't wait for earlier
+// batches, because a vanished replica makes each batch run until its timeout.
 func (t *Table) runCensus() {
 	time.Sleep(gatherDelay)
 	partitions, at := t.beginCount()
@@ -93,7 +95,7 @@ func (t *Table) endCount(partitions []uint32) {
 
 func (t *Table) countAt(id replica.Incarnation, request []byte) {
 	if usages, err := t.Call(id, CensusKind, request); err == nil {
-		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal repeats what is unreadable
+		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal resends unreadable usages
 	}
 }
 

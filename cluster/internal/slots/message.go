@@ -26,42 +26,44 @@ const (
 type usage struct {
 	Digest  store.Digest
 	Replica replica.Incarnation
-	Number  uint64 // rises with every usage that a replica makes
+	Number  uint64 // sequence number; increases with each usage of the replica
 	Limit   int64
 	Running int64         // requests that have a slot
 	Wanted  int64         // callers that want a slot now or not at all
 	Waiting int64         // callers that wait for a slot
-	Since   clock.Instant // the first of the waiting callers has waited since this time
-	Granted int64         // slots that were granted after this usage; also part of Running
-	Expire  clock.Instant // the usage is void from this time on
+	Since   clock.Instant // when the longest-waiting caller arrived
+	Granted int64         // slots granted in answer to this usage; included in Running
+	Expire  clock.Instant // when the usage expires
 }
 
-// sentAt returns the usage for a message, on a timeline that begins now.
+// sentAt returns u with its times made relative to now, for sending.
 func (u usage) sentAt(now clock.Instant) usage {
 	u.Since -= now
 	u.Expire -= now
 	return u
 }
 
-// receivedAt returns the usage of a message on this replica's timeline.
+// receivedAt converts the relative times of a received usage to this replica's clock.
 func (u usage) receivedAt(now clock.Instant) usage {
 	u.Since += now
 	u.Expire += now
 	return u
 }
 
-// answer is the answer of the owner to a usage. The zero answer decides nothing.
+// An answer is the owner's reply to a usage. The zero value is undecided.
 type answer struct {
 	Decided bool
 	Owner   replica.Incarnation // if nothing was decided: the replica to ask next, or 0
 	Digest  store.Digest
-	Number  uint64        // of the usage
-	Granted int64         // slots that were granted after the usage
-	Before  time.Duration // at most 0: only for callers that asked until now + Before, since callers elsewhere come next
-	Free    int64         // slots that are left
+	Number  uint64 // sequence number of the usage being answered
+	Granted int64  // total slots granted in answer to that usage
+	// Before restricts the granted slots to callers that arrived by now+Before, because a caller of
+	// another replica is next in line. It is zero or negative.
+	Before time.Duration
+	Free   int64 // slots that are still free
 }
 
-// appendUsages appends usages to b, which is empty or has the result of an earlier call.
+// appendUsages appends encoded usages to b, which must be empty or hold an encoded list of usages.
 func appendUsages(b []byte, usages ...usage) []byte {
 	var list pb.SlotUsages
 	for _, u := range usages {
@@ -83,8 +85,8 @@ func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
 	return pb.Append(b, &list)
 }
 
-// decodeUsages returns the usages of a call. It refuses all or none, because the answers follow in
-// the same order.
+// decodeUsages decodes the usages of a call. It fails if any usage is unreadable, because answers
+// are matched to usages by position.
 func decodeUsages(b []byte) ([]usage, error) {
 	usages, _, err := readableUsages(b)
 	if err != nil {
@@ -93,7 +95,8 @@ func decodeUsages(b []byte) ([]usage, error) {
 	return usages, nil
 }
 
-// readableUsages skips unreadable usages. The error is an unreadable.Items.
+// decodeReadableUsages decodes a list of usages. It skips unreadable ones, and reports them in an
+// unreadable.Items error.
 func readableUsages(b []byte) (usages []usage, uncounted []replica.Incarnation, err error) {
 	var list pb.SlotUsages
 	skipped := pb.ReadList(b, &list)

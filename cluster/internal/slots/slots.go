@@ -23,10 +23,11 @@
 //	a usage arrives             the answer, with slots for this replica
 //	a slot is free for another  a second answer to the last usage of that replica, repeated until it arrives
 //
-// A usage has all numbers, and not the change. So a repeated message does no harm. The owner
-// ignores a usage after a later usage. A replica ignores an answer after a later usage, also if the
-// later usage went to another owner. So late messages and moves of the ownership never use a slot
-// twice. For each key one call at most is under way. Requests during a call share the next call.
+// A usage carries totals rather than deltas, so a duplicate message is harmless. The owner ignores
+// a usage that is older than the one it holds. A replica ignores the answer to any but its latest
+// usage, even if the latest went to another owner. So neither a late message nor a change of owner
+// causes a slot to be used twice. At most one call per key is in flight, and requests that arrive
+// meanwhile share the next call.
 package slots
 
 import (
@@ -44,9 +45,9 @@ import (
 )
 
 const (
-	renewal  = time.Second // the interval at which all numbers are repeated
-	lifetime = 3 * renewal // of a usage: the owner forgets a replica after this time
-	// maxUsages is the largest number of keys in one call.
+	renewal  = time.Second // how often a replica resends its usages
+	lifetime = 3 * renewal // how long the owner keeps a usage that isn't renewed
+	// maxUsagesPerCall bounds the number of keys in one call.
 	maxUsages = 1024
 )
 
@@ -59,13 +60,13 @@ type Config struct {
 	Owned func(partition int) bool
 	// Owner returns the replica to ask about a partition, or 0.
 	Owner func(partition int) replica.Incarnation
-	// Redirect notes that the replica returned by Owner is not the owner. The replica has
-	// named another replica, or 0.
+	// Redirect records that the replica returned by Owner doesn't own the partition. owner is the
+	// replica that it named instead, or 0.
 	Redirect func(partition int, owner replica.Incarnation)
-	// Call gives the payload to HandleCall of another replica, once or twice, and returns the
-	// answer. Call fails after some time, and at once for Self and for an unknown replica.
+	// Call delivers the payload to another replica's HandleCall, possibly twice, and returns the
+	// answer. It has its own timeout, and fails at once for Self or an unknown replica.
 	Call func(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error)
-	// Now returns the present time.
+	// Now returns the current time.
 	Now func() clock.Instant
 	// Go starts a goroutine, unless Stopped is closed.
 	Go func(name string, f func())
@@ -73,19 +74,19 @@ type Config struct {
 	Stopped <-chan struct{}
 	// Timeout is the longest time that Acquire or a release waits for the owner.
 	Timeout time.Duration
-	// Lag stretches Timeout, and the lifetime of usages.
+	// Lag extends Timeout and the TTL of usages while this replica is starved.
 	Lag *lag.Monitor
 }
 
-// Table has the running and waiting requests of this replica, and as owner the numbers of all
-// replicas. All methods are safe for concurrent use.
+// Table tracks the running and waiting requests of this replica. For the keys that this replica
+// owns, it also holds the usages of all other replicas. All methods are safe for concurrent use.
 type Table struct {
 	Config
-	wake idle.Signal // after a key was added
+	wake idle.Signal // wakes Run when a key is added
 
 	mu     sync.Mutex
 	keys   [ring.Partitions]map[store.Digest]*key
-	number uint64 // of the last usage
+	number uint64 // sequence number of this replica's latest usage of any key
 	census census
 }
 
@@ -95,23 +96,24 @@ type key struct {
 	limit   int64
 	running int64     // requests that run on this replica
 	queue   []*caller // callers that wait for a slot, in the order of their calls
-	usages  []usage   // for the time as owner: the last usage of each replica
+	usages  []usage   // the latest usage of each replica, kept by the owner
 
-	callers  []*caller     // for the next call
-	asking   []*caller     // for the call that is under way
-	inFlight usage         // of the call that is under way, or zero
-	number   uint64        // of the last usage that this replica made
-	granted  int64         // slots that were accepted after that usage
-	expire   clock.Instant // until then the owner may count requests of this replica
+	callers  []*caller     // callers that will share the next call to the owner
+	asking   []*caller     // callers that share the call in flight
+	inFlight usage         // the usage sent in the call in flight, or zero
+	number   uint64        // sequence number of this replica's latest usage of the key
+	granted  int64         // slots already accepted from answers to the latest usage
+	expire   clock.Instant // when the owner stops counting this replica's requests
 }
 
-// isAsking reports whether a call about the key is under way.
+// hasCallInFlight reports whether a call about the key awaits the owner's answer.
 func (k *key) isAsking() bool { return k.inFlight.Number != 0 }
 
-// hasCall reports whether a call about the key is under way, or follows soon.
+// hasPendingCall reports whether a call about the key is in flight or about to start.
 func (k *key) hasCall() bool { return k.isAsking() || len(k.callers) > 0 }
 
-// concernsOwner reports whether the owner counts requests of this replica, or has to.
+// needsRenewal reports whether the owner needs this replica's usage: requests are running or
+// waiting here, or the owner may still be counting earlier ones.
 func (k *key) concernsOwner(now clock.Instant) bool {
 	return k.running > 0 || len(k.queue) > 0 || k.expire > now
 }
@@ -128,15 +130,14 @@ func (t *Table) hasStopped() bool {
 	}
 }
 
-// Run repeats the numbers of this replica each second, until ctx is done. Run sleeps while
-// the table is empty.
+// Run resends this replica's usages every second until ctx is done. It sleeps while the table is
+// empty.
 func (t *Table) Run(ctx context.Context) {
 	idle.Repeat(ctx, t.wake, func() time.Duration { return t.renew(t.Now()) })
 }
 
-// renew tells the owners how many requests run and wait here, grants the slots of silent
-// replicas to others, and deletes unused keys. The result is the time until the next call, or 0
-// if the table is empty.
+// renew sends this replica's usages to the owners, reassigns the slots of silent replicas, and
+// deletes unused keys. It returns the delay until it must run again, or 0 if the table is empty.
 func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	calls := map[replica.Incarnation][]*key{}
 	next := clock.Never
@@ -159,8 +160,9 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	return next.Sub(now)
 }
 
-// sendRenewal sends prepared usages, and follows the keys that have moved. Otherwise each move
-// would cost a renewal, and after two in a row the owner would forget the running requests.
+// sendRenewal sends the prepared usages of keys. If a key turns out to have moved, it resends the
+// usage to the new owner at once. Otherwise each move would lose a renewal, and after two in a row
+// the owner would forget the running requests.
 func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
 	t.send(to, keys)
 	moved := map[replica.Incarnation][]*key{}
@@ -175,7 +177,8 @@ func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
 	}
 }
 
-// prepareAgain prepares another call about a key, and reports whether one is needed.
+// prepareResend prepares a second call about a key that has moved. It returns false if no call is
+// needed.
 func (t *Table) prepareAgain(k *key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -187,8 +190,9 @@ func (t *Table) prepareAgain(k *key) bool {
 	return true
 }
 
-// due deletes the unused keys of a partition, and prepares calls about all keys that the owner
-// must hear about. again is the time of the next call.
+// prepareRenewals prepares a call for each key of a partition that needs a renewal, and returns
+// those keys and the time at which it must run again. It also deletes unused keys and, on the
+// owner, reassigns the slots of expired usages.
 func (t *Table) due(partition int, now clock.Instant) (due []*key, again clock.Instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -216,8 +220,8 @@ func (t *Table) due(partition int, now clock.Instant) (due []*key, again clock.I
 	return due, again
 }
 
-// nextExpiry returns the time at which the slots or the place in the queue of a silent replica
-// become free.
+// nextExpiry returns the earliest time at which a usage with running or waiting requests expires,
+// or clock.Never.
 func (k *key) nextExpiry() clock.Instant {
 	next := clock.Never
 	for _, u := range k.usages {
@@ -228,7 +232,7 @@ func (k *key) nextExpiry() clock.Instant {
 	return next
 }
 
-// key returns the state of a key. t.mu is held.
+// getOrAddKey returns the state of a key, creating it if necessary. t.mu is held.
 func (t *Table) key(d store.Digest) *key {
 	keys := t.keys[d.Partition()]
 	if keys == nil {

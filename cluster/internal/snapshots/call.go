@@ -12,12 +12,13 @@ import (
 // callTimeout bounds each call of a Storage.
 const callTimeout = 10 * time.Second
 
-// These bound the calls of a Storage that hangs, as a network drive does. Each is more than the
-// usual calls at the same time. Only saves hold much memory. At the end, Maintain and Finish delete
-// while Maintain's last calls still run.
+// These constants bound the calls that pile up when a Storage hangs, as a network drive can. Each
+// exceeds the normal concurrency; only saves hold much memory. maxDeletes allows for three batches,
+// because at shutdown both Maintain and Finish delete while Maintain's previous batch may still
+// run.
 const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deletesAtOnce + 4
 
-// call runs f, which calls the user's Storage, and counts errors.
+// callStorage runs f, which calls the user's Storage, with callTimeout, and counts failures.
 func call[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject string, f func(context.Context) (T, error)) (T, error) {
 	within, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -28,7 +29,7 @@ func call[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject s
 	return r.Value, r.Err
 }
 
-// each calls f for all items at the same time, and returns the results in their order.
+// mapParallel calls f concurrently for all items, and returns the results in the same order.
 func each[I, T any](items []I, f func(I) (T, error)) []usercode.Result[T] {
 	results := make([]usercode.Result[T], len(items))
 	var calls sync.WaitGroup
@@ -39,6 +40,6 @@ func each[I, T any](items []I, f func(I) (T, error)) []usercode.Result[T] {
 	return results
 }
 
-// isStopped reports whether the replica has ended ctx. Then a failed call isn't an error of the
-// Storage.
+// isStopped reports whether ctx was canceled, as happens at shutdown, rather than timed out. A
+// failed call is then not the fault of the Storage.
 func isStopped(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }

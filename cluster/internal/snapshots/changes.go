@@ -11,22 +11,22 @@ import (
 // the best choice would (the ski rental problem).
 
 const (
-	// A whole snapshot is cut into parts of about partBytes, and partsAtOnce are saved at the same
-	// time. That bounds the memory of a save, and the size of a blob.
+	// A whole snapshot is split into parts of about partBytes, of which saveConcurrency are saved
+	// in parallel. That bounds the memory of a save and the size of a blob.
 	partBytes   = 2 << 20
 	partsAtOnce = 4
-	// maxChangesBytes does the same for a snapshot of changes, which is always one blob.
+	// maxChangesBytes bounds a snapshot of changes, which is always a single blob.
 	maxChangesBytes = 4 << 20
 )
 
 // series is the latest whole snapshot, with its latest changes.
 type series struct {
-	number         int      // of the whole snapshot
-	parts, changes []string // the names of the blobs; at most one has changes
-	credit         int      // the bytes that further changes may take
+	number         int      // sequence number of the whole snapshot
+	parts, changes []string // blob names; changes has at most one
+	credit         int      // bytes of changes left before a whole snapshot is due
 }
 
-// saveBuckets saves the changes or a whole snapshot, if one is due.
+// saveBuckets saves any unsaved buckets, either as a snapshot of changes or as a whole snapshot.
 func (s *Saver) saveBuckets(ctx context.Context, keys keyring) (err error) {
 	if !s.Buckets.HasUnsaved() {
 		return nil
@@ -44,7 +44,8 @@ func (s *Saver) saveBuckets(ctx context.Context, keys keyring) (err error) {
 	return nil
 }
 
-// copyChanges returns nothing if a whole snapshot is due.
+// copyChanges returns the buckets changed since the last whole snapshot, or nil if a new whole
+// snapshot is due.
 func (s *Saver) copyChanges() []byte {
 	credit := s.saving.present.credit
 	if credit == 0 {
@@ -67,13 +68,16 @@ func (s *Saver) saveChanges(ctx context.Context, keys keyring, changes []byte) e
 	return nil
 }
 
-// saveWhole begins a new series. That has no blob if all partitions are safe at other replicas.
+// saveWhole saves a whole snapshot, which starts a new series. It writes no blob if all partitions
+// are safe on other replicas.
 func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
 	present := &s.saving.present
-	present.credit = 0 // changes count from now on, so they don't fit it even if this save fails
+	// CopyAll resets the change tracking, so the old series can't be continued even if this save
+	// fails.
+	present.credit = 0
 	next, err := s.writeParts(ctx, keys)
 	if err != nil {
-		s.saving.replace(next.parts...) // they may be of use until the next attempt
+		s.saving.replace(next.parts...) // keep the saved parts until the next attempt
 		return err
 	}
 	s.saving.replace(present.parts...)
@@ -82,7 +86,8 @@ func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
 	return nil
 }
 
-// writeParts returns a series with the parts that it has saved, and the first error.
+// writeParts saves a whole snapshot in parts. It returns a series with the parts that were saved,
+// and the first error.
 func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, first error) {
 	name := s.nextName()
 	next = series{number: name.number}
@@ -105,8 +110,9 @@ func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, firs
 	return next, first
 }
 
-// endSeries makes the next snapshot a whole one, and lets it replace the changes. After the end,
-// findMissing couldn't notice that changes have lost their whole snapshot.
+// endSeries forces the next snapshot to be a whole one, and makes it due if the series has saved
+// changes. Changes are useless without their whole snapshot, and after shutdown nobody would notice
+// its loss.
 func (s *Saver) endSeries() {
 	s.saving.present.credit = 0
 	if len(s.saving.present.changes) > 0 {

@@ -10,10 +10,10 @@ import (
 
 // A snapshot is discarded, and then deleted by Maintain, only when its buckets are in another one:
 //
-//   - An own snapshot: one save after the save that replaces it, or after the last save. By then the next owners
-//     have saved the partitions that moved (save.go).
-//   - A snapshot of a process that is gone: when no owner needs it, and either the owners have saved its buckets
-//     again, or the start has found them in other snapshots too (restore.go). A member deletes its own.
+//   - This replica's snapshot: one save after the save that replaces it, or after the final save.
+//     By then the next owners have saved the partitions that moved (save.go).
+//   - An orphan: when no owner needs it, and either the owners have saved its buckets again, or
+//     Restore also found them in other snapshots (restore.go). Members delete their own snapshots.
 //   - A table of overrides: when it has been merged into one that is saved (save.go).
 
 const (
@@ -24,7 +24,7 @@ const (
 	maxLeftovers   = 256
 )
 
-// discard lets Maintain delete snapshots.
+// discard queues snapshots for deletion by Maintain.
 func (s *Saver) discard(names ...string) {
 	if len(names) > 0 {
 		s.obsolete.add(names...)
@@ -32,14 +32,15 @@ func (s *Saver) discard(names ...string) {
 	}
 }
 
-// deleteObsolete deletes the discarded snapshots. If that works, it tries the leftovers of earlier
-// failures again.
+// deleteObsolete deletes the discarded snapshots. If that succeeds, it also retries the deletions
+// that failed earlier.
 func (s *Saver) deleteObsolete(ctx context.Context) {
 	names := s.obsolete.take()
 	if len(names) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTimeout) // Maintain has more to do
+	// Bound the total time, so that deletions don't hold up Maintain's other work.
+	ctx, cancel := context.WithTimeout(ctx, 2*deleteAttempts*callTimeout)
 	defer cancel()
 	left, err := s.delete(ctx, names)
 	for range deleteAttempts - 1 {
@@ -52,7 +53,7 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	case len(left) == 0:
 		s.retryLeftovers(ctx)
 	case isStopped(ctx):
-		s.obsolete.add(left...) // for deleteLast
+		s.obsolete.add(left...) // deleteAtShutdown will retry them
 	default:
 		s.warnOf(left, err)
 		room := maxLeftovers - len(s.leftovers)
@@ -60,10 +61,10 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	}
 }
 
-// retryLeftovers gives up the names that fail again: the storage works, so they can't be deleted at
-// all.
+// retryLeftovers retries the failed deletions once, and then forgets them. The storage is working,
+// so a snapshot that fails again can't be deleted at all.
 func (s *Saver) retryLeftovers(ctx context.Context) {
-	_, _ = s.delete(ctx, s.leftovers) // the log has a warning already
+	_, _ = s.delete(ctx, s.leftovers) // the first failure was already logged
 	s.leftovers = nil
 }
 
@@ -73,7 +74,8 @@ func (s *Saver) warnOf(left []string, err error) {
 	})
 }
 
-// deleteLast deletes the discarded snapshots at the end. The next start deletes what is left.
+// deleteAtShutdown makes a final attempt to delete the discarded snapshots. The next replica to
+// start deletes any that remain.
 func (s *Saver) deleteLast(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lastDeleteTimeout)
 	defer cancel()
@@ -82,7 +84,7 @@ func (s *Saver) deleteLast(ctx context.Context) {
 	}
 }
 
-// delete makes one attempt for each name. It returns the names that are left, and the first error.
+// delete tries once to delete each snapshot. It returns the names that remain, and the first error.
 func (s *Saver) delete(ctx context.Context, names []string) (left []string, first error) {
 	for some := range slices.Chunk(names, deletesAtOnce) {
 		if ctx.Err() != nil {

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// loadsAtOnce is the number of blobs that are loaded at the same time. An object storage may
-	// need 100 ms for each.
+	// loadConcurrency is the number of blobs loaded in parallel. An object storage may take 100 ms
+	// for each.
 	loadsAtOnce = 8
-	// maxAge keeps sums of times within an int64.
+	// maxAge caps the age of a snapshot, so that time arithmetic doesn't overflow an int64.
 	maxAge = 100 * 365 * 24 * time.Hour
 )
 
-// blob is the final answer of the Storage for a name.
+// A blob is the result of loading and decrypting one name: its content, or a permanent error.
 type blob struct {
 	name    snapshotName
 	content []byte
@@ -57,10 +57,11 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 	return first
 }
 
-// batch has series that are in memory at the same time: several small ones, but only one large one.
+// A batch is a group of series that are loaded into memory together. It may contain several small
+// series, but at most one large one.
 type batch struct{ series, blobs []snapshotName }
 
-// batches divides the unread series.
+// batches groups the unread series into batches.
 func (l *loading) batches() (all []batch) {
 	blobs := map[snapshotName][]snapshotName{}
 	for n := range l.listed {
@@ -77,7 +78,7 @@ func (l *loading) batches() (all []batch) {
 	return append(all, next)
 }
 
-// loadBlobs returns the blobs and the errors of the Storage, both by series.
+// loadBlobs loads the named blobs. It returns them and any storage errors, both keyed by series.
 func (s *Saver) loadBlobs(ctx context.Context, keys keyring, names []snapshotName) (map[snapshotName][]blob, map[snapshotName]error) {
 	blobs, errs := map[snapshotName][]blob{}, map[snapshotName]error{}
 	for some := range slices.Chunk(names, loadsAtOnce) {
@@ -110,7 +111,8 @@ func (s *Saver) loadBlob(ctx context.Context, keys keyring, n snapshotName) (blo
 	})
 }
 
-// restore restores the series n. It returns the number of usable blobs, and why the others aren't.
+// restoreSeries restores the series n from its blobs. It returns the number of usable blobs, and an
+// error for each unusable one.
 func (s *Saver) restore(n snapshotName, blobs []blob) (usable int, unusable map[snapshotName]error) {
 	changes := latestChanges(blobs)
 	unusable = map[snapshotName]error{}
@@ -118,7 +120,7 @@ func (s *Saver) restore(n snapshotName, blobs []blob) (usable int, unusable map[
 	for _, b := range blobs {
 		err := s.restoreBlob(b, changes)
 		switch {
-		case errors.Is(b.err, fs.ErrNotExist): // it has a successor
+		case errors.Is(b.err, fs.ErrNotExist): // replaced and deleted since the listing
 		case err != nil:
 			unusable[b.name] = err
 		case b.name.part == overridesPart:
@@ -153,12 +155,12 @@ func (s *Saver) restoreBlob(b, changes blob) error {
 	case b.err != nil:
 		return b.err
 	case b.name.base != 0:
-		return nil // changes alone are of no use
+		return nil // changes are applied together with their whole snapshot
 	case b.name.part == overridesPart:
 		_, err := s.Overrides.Merge(b.content)
 		return err
 	}
-	// Only the wall clock knows how long all replicas were away.
+	// Use the wall clock, since no other clock covers the time when all replicas were down.
 	age := s.Clock.Wall().Sub(cmp.Or(changes.saved, b.saved))
 	age = min(max(-maxAge, age), maxAge)
 	return s.Buckets.Restore(b.name.series().String(), b.content, changes.content, age)

@@ -11,8 +11,8 @@ import (
 // deletes it. Then A's next changes can't be restored. So a check follows each save within
 // checkInterval, and Finish makes a last one.
 
-// checkInterval is the shortest time between two checks. In between a series is safe from other
-// replicas, because they delete only one that hasn't changed for orphanCheckInterval.
+// checkInterval is the minimum time between two checks for missing blobs. Other replicas won't
+// delete a series in between, because they wait until it is unchanged for orphanCheckInterval.
 const checkInterval = orphanCheckInterval / 2
 
 // neededBlobs returns the names of the snapshots that a restart needs from this replica.
@@ -20,7 +20,8 @@ func (s *Saver) neededBlobs() []string {
 	return slices.Concat(s.saving.present.parts, s.saving.present.changes, s.saving.overridesBlobs)
 }
 
-// checkSaved looks for the blobs of the last save, if that is due.
+// checkSaved verifies that the blobs of the last save are still in the storage, at most once per
+// checkInterval.
 func (s *Saver) checkSaved(ctx context.Context) {
 	needed := s.unchecked.Load()
 	if needed == nil || time.Now().Before(s.checkAt) {
@@ -32,7 +33,8 @@ func (s *Saver) checkSaved(ctx context.Context) {
 	}
 }
 
-// findMissing tells the next save which of the needed blobs the storage lacks.
+// findMissing lists the storage. If any needed blob is missing, it records the name and triggers an
+// immediate save.
 func (s *Saver) findMissing(ctx context.Context, needed []string) error {
 	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)
 	if err != nil {
@@ -47,7 +49,8 @@ func (s *Saver) findMissing(ctx context.Context, needed []string) error {
 	return nil
 }
 
-// forgetMissing makes the missing blobs due again, unless they have been replaced since the check.
+// markMissingUnsaved marks the content of missing blobs as unsaved, unless the blobs were replaced
+// since the check.
 func (s *Saver) forgetMissing() {
 	present := &s.saving.present
 	for _, name := range s.missing.take() {

@@ -10,9 +10,9 @@ import (
 // snapshotName is the name of a blob.
 type snapshotName struct {
 	self   replica.Incarnation
-	part   int // from 0; only a large whole snapshot has several
-	number int // of the snapshot, from 1
-	base   int // the number of the whole snapshot, if this one has only changes; otherwise 0
+	part   int // part index, from 0; only a large whole snapshot has several parts
+	number int // the writer's sequence number for the snapshot, from 1
+	base   int // in a snapshot of changes, the number of its whole snapshot; otherwise 0
 }
 
 // overridesPart marks a snapshot of the overrides. No snapshot of buckets has so many parts.
@@ -27,7 +27,7 @@ func (n snapshotName) String() string {
 	return fmt.Sprintf(changesFormat, uint64(n.self), n.part, n.base, n.number)
 }
 
-// series returns the name that stands for all blobs of the same series: that of its first part.
+// series returns the name that identifies n's series: the name of part 0 of the whole snapshot.
 func (n snapshotName) series() snapshotName {
 	return snapshotName{self: n.self, number: cmp.Or(n.base, n.number)}
 }

@@ -13,21 +13,22 @@ import (
 )
 
 const (
-	// reloadGracePeriod is how long a failing storage may keep a loss from being counted.
+	// reloadGracePeriod is how long a Reload waits for a failing storage before the partitions that
+	// it should restore are counted as lost.
 	reloadGracePeriod = time.Minute
 )
 
-// loading is what a replica knows of the snapshots of other processes.
+// loadState tracks the snapshots that other processes have written.
 type loading struct {
-	listed   map[snapshotName]bool  // found in the storage at the last look; nil before it, and after a Reload
-	unusable map[snapshotName]error // still in the storage, and no retry would restore them
-	// From here on, a name stands for its series.
-	unread     []snapshotName            // listed, and not loaded yet
-	restored   map[snapshotName][]string // loaded, and not discarded yet; with the files that have the right seal
-	superseded map[snapshotName]bool     // at the start; see discardSuperseded
-	orphans    map[snapshotName]bool     // see askAboutOrphans
-	discardAt  time.Time                 // orphanCheckInterval after the last load; zero if nothing is due
-	giveUpAt   time.Time                 // reloadGracePeriod after the last Reload
+	listed   map[snapshotName]bool  // blobs in the last listing; nil at first and after a Reload
+	unusable map[snapshotName]error // listed blobs that no retry would restore, and why
+	// In the fields below, a name identifies a whole series; see snapshotName.series.
+	unread     []snapshotName            // series listed but not loaded yet
+	restored   map[snapshotName][]string // usable blobs of each loaded series, until it is discarded
+	superseded map[snapshotName]bool     // series that Restore found to be redundant
+	orphans    map[snapshotName]bool     // orphans whose buckets the owners were asked to save
+	discardAt  time.Time                 // when to run discardDelivered; zero if not scheduled
+	giveUpAt   time.Time                 // when the last Reload's grace period ends
 	listedAt   time.Time
 	failing    bool
 }
@@ -53,16 +54,19 @@ func (s *Saver) Restore(ctx context.Context) error {
 	return nil
 }
 
-// mismatch returns an error if the storage has buckets of another configuration, and none of this.
+// checkKeyMismatch returns an error if the storage holds buckets sealed with another key, and none
+// sealed with ours.
 func (l *loading) mismatch() (found error) {
 	if l.failing || len(l.restored) > 0 {
 		return nil
 	}
 	for n, err := range l.unusable {
 		switch {
-		case errors.Is(err, errDamaged): // it has the right key
+		case errors.Is(err, errDamaged): // the blob is damaged, but was sealed with our key
 			return nil
-		case n.part == overridesPart: // a leaver's volume keeps these, also while the secret changes
+		case n.part == overridesPart:
+			// Ignore overrides: they stay on the volume of a replica that has left, even across a
+			// change of the secret.
 		case errors.Is(err, errOtherKey):
 			found = fmt.Errorf("%s: %w", n, err)
 		}
@@ -74,30 +78,32 @@ func (l *loading) mismatch() (found error) {
 // Otherwise its buckets may lack any amount of usage.
 func (s *Saver) IsRestored() bool { return !s.mustReload.Load() && s.isRestored.Load() }
 
-// discardSuperseded discards the orphans whose buckets were in other snapshots too, so that a crash
-// loop doesn't fill the storage. The members must be known: the other snapshot may be that of a
-// former owner, which soon drops the buckets, and an owner saves them again only after a change.
+// discardSuperseded discards the orphans whose buckets were also found in other snapshots, so that
+// a crash loop doesn't fill the storage. Call it only once the members are known, or it could
+// discard a live owner's snapshot. That would lose buckets: the other snapshot may belong to a
+// former owner, which soon drops them, and the owner saves them again only after a change.
 func (s *Saver) discardSuperseded() {
 	s.discardOrphans(func(n snapshotName) bool { return s.loading.superseded[n] })
 	s.loading.superseded = nil
 }
 
-// Reload restores the snapshots of all other replicas, also if they were restored before. A replica
-// that has just crashed may still look like a member. Reload returns at once.
+// Reload restores the snapshots of all other replicas in the background, even if they were restored
+// before. It includes those of members, because a replica that just crashed may still be listed as
+// one.
 func (s *Saver) Reload() {
 	s.mustReload.Store(true)
 	s.chores.Send()
 }
 
-// Leave must be called when the replica knows the members, and before it waits for the handover of
-// its partitions. Then it can leave no restored snapshot behind, which could undo later resets.
-// Leave returns at once.
+// Leave asks the owners, in the background, to save the buckets of restored orphans, so that
+// Maintain can delete the orphans when it ends. Left behind, they could undo later resets. Call
+// Leave once the members are known, and before waiting for the handover of the partitions.
 func (s *Saver) Leave() {
 	s.mustAsk.Store(true)
 	s.chores.Send()
 }
 
-// Maintain loads late snapshots and deletes obsolete ones until ctx ends.
+// Maintain loads the snapshots that Restore missed and deletes obsolete ones, until ctx ends.
 func (s *Saver) Maintain(ctx context.Context) {
 	for {
 		s.deleteObsolete(ctx)
@@ -122,15 +128,16 @@ func (s *Saver) Maintain(ctx context.Context) {
 	s.deleteLast(context.WithoutCancel(ctx))
 }
 
-// loadLate loads what is due, and reports whether the last Reload has ended. A storage or a single
-// snapshot may fail for ever, so a Reload also ends after reloadGracePeriod.
+// loadPending loads new snapshots, retries failed loads and carries out a requested Reload. It
+// reports whether the last Reload has ended. A storage or a single snapshot may fail forever, so a
+// Reload also ends after reloadGracePeriod.
 func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 	l := &s.loading
 	if len(l.unusable) > 0 && time.Since(l.listedAt) >= orphanCheckInterval {
-		s.mustList.Store(true) // an operator may have deleted them
+		s.mustList.Store(true) // an operator may have deleted the unusable blobs
 	}
 	if s.mustReload.Load() {
-		s.isRestored.Store(false) // first, so that IsRestored is never true in between
+		s.isRestored.Store(false) // clear this first, so that IsRestored stays false
 		s.mustReload.Store(false)
 		l.listed, l.giveUpAt = nil, time.Now().Add(reloadGracePeriod)
 		s.mustList.Store(true)
@@ -139,9 +146,9 @@ func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 	return !l.failing || time.Now().After(l.giveUpAt)
 }
 
-// awaitChores sleeps until Maintain has something to do. The result is false if ctx has ended.
+// awaitMaintenance sleeps until Maintain has work to do. It returns false if ctx ends.
 func (s *Saver) awaitChores(ctx context.Context) bool {
-	wait := maxAge // until a signal comes
+	wait := maxAge // in effect, no timeout
 	switch {
 	case s.loading.failing:
 		wait = saveInterval
@@ -170,20 +177,21 @@ func (s *Saver) discardDelivered(ctx context.Context) {
 	if hasNew := s.askAboutOrphans(); !hasNew {
 		l.discardAt = time.Time{}
 	}
-	// In a deploy, the last replica of the old release leaves after the last start. Nobody else
-	// would delete its snapshots before their secret is retired.
+	// List the storage again. In a deploy, the last old replica leaves after the last new one has
+	// started, so nobody else would delete its snapshots before their secret is retired.
 	s.mustList.Store(true)
 	s.load(ctx)
-	// A writer beyond a split may have saved further changes. Then load has taken its series from
-	// l.orphans.
+	// Keep a series that load has just removed from l.orphans: its writer, on the other side of a
+	// split, has saved further changes.
 	s.discardOrphans(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
 }
 
 // areOrphansDelivered reports whether the owners have saved the orphans that they were asked about.
 func (s *Saver) areOrphansDelivered() bool { return !s.isFailing() && s.Buckets.OwnersHaveSaved() }
 
-// askAboutOrphans notes the restored snapshots whose writer is gone. It may have left a moment ago,
-// and then the next owners haven't saved its partitions yet. So they are asked.
+// askAboutOrphans records which restored snapshots are orphans, and reports whether any are new. If
+// so, it asks the owners to confirm that they have saved the buckets: the writer may have left a
+// moment ago, before the next owners saved its partitions.
 func (s *Saver) askAboutOrphans() (hasNew bool) {
 	l := &s.loading
 	known := l.orphans
@@ -200,11 +208,11 @@ func (s *Saver) askAboutOrphans() (hasNew bool) {
 	return hasNew
 }
 
-// discardOrphans discards chosen orphans, unless an owner needs them.
+// discardOrphans discards the orphans that satisfy isChosen, unless an owner still needs them.
 func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 	for n, files := range s.loading.restored {
-		// The writer may have become a member since it was chosen. Then the snapshot in which it
-		// has saved its buckets may be this one.
+		// Check isOrphan again: the writer may have become a member in the meantime, and this may
+		// be its current snapshot.
 		if isChosen(n) && s.isOrphan(n) && !s.Buckets.Needs(n.String()) {
 			s.discard(files...)
 			delete(s.loading.restored, n)
@@ -212,8 +220,8 @@ func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 	}
 }
 
-// load restores the snapshots that list finds, and logs the first of several errors. After an
-// error, the next call does the rest.
+// load restores the snapshots that list finds. After an error, the next call loads the remaining
+// ones. Only the first of consecutive errors is logged.
 func (s *Saver) load(ctx context.Context) {
 	keys, err := s.keyring(ctx)
 	if err == nil {
@@ -232,8 +240,9 @@ func (s *Saver) load(ctx context.Context) {
 	}
 }
 
-// list finds snapshots of other processes, if a look is due: all at the first look and after a
-// Reload, and otherwise the new orphans. The latest snapshot of each replica comes first.
+// list lists the storage if mustList is set, and queues snapshots of other processes for loading,
+// each replica's latest first. It queues all of them on the first call and after a Reload, and
+// otherwise only new orphans.
 func (s *Saver) list(ctx context.Context) error {
 	if !s.mustList.Swap(false) {
 		return nil

@@ -16,13 +16,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// A blob is the header, the ID of its key, and then the message Snapshot of
-// transport/shoal.proto, compressed by DEFLATE and sealed by AES-256-GCM. The seal also covers the
-// name, so a blob can't pose as another. The key derives from the secret. Without a secret,
-// everybody can make the key, and the seal is only a checksum. The ID tells a changed configuration
-// from damage.
+// A blob consists of the header, the ID of its key, and the Snapshot message of
+// transport/shoal.proto, compressed with DEFLATE and sealed with AES-256-GCM. The seal also covers
+// the name, so a blob can't pose as another. The key is derived from the secret. Without a secret,
+// anybody can derive the key, and the seal is only a checksum. The key ID distinguishes a changed
+// configuration from a damaged blob.
 //
-// The version changes only with the seal. New contents are new fields.
+// The version changes only if this envelope does. New content goes into new protobuf fields.
 const (
 	magic   = "shoal snapshot "
 	version = "6"
@@ -36,12 +36,12 @@ var (
 	errOtherKey = errors.New("the snapshot was saved with another Cluster, Secret or DigestKey")
 )
 
-// keyring has the key that seals, and then further keys that only open.
+// A keyring lists the keys that can open snapshots. The first key also seals new ones.
 type keyring []sealKey
 
 type sealKey struct {
 	cipher.AEAD
-	prefix string // of each blob: the header and the key's ID
+	prefix string // first bytes of each blob: the header and the key's ID
 }
 
 func newKeyring(keys ...[]byte) (ring keyring) {
@@ -60,13 +60,13 @@ func newKeyring(keys ...[]byte) (ring keyring) {
 	return ring
 }
 
-// seal returns a snapshot.
+// seal compresses and encrypts content, and returns the blob to store under name.
 func (k keyring) seal(name snapshotName, content []byte, saved time.Time) []byte {
 	plain := pb.Append(nil, &pb.Snapshot{Saved: saved.UnixNano(), Content: content})
 	return k[0].Seal([]byte(k[0].prefix), nil, compress(plain), associatedData(name))
 }
 
-// open returns the content of a snapshot.
+// open decrypts a blob, and returns its content and the time at which it was saved.
 func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.Time, err error) {
 	if !bytes.HasPrefix(b, []byte(magic)) {
 		return nil, time.Time{}, errForeign
@@ -93,8 +93,8 @@ func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.T
 	return snapshot.Content, time.Unix(0, snapshot.Saved), nil
 }
 
-// compress removes what the partitions repeat: their histories and limits. With few changes, these
-// are most of a snapshot.
+// compress deflates a snapshot. Partitions repeat the same histories and limits, which make up most
+// of a snapshot with few changes.
 func compress(plain []byte) []byte {
 	var b bytes.Buffer
 	w, _ := flate.NewWriter(&b, flate.BestSpeed) // the level is valid, and a Buffer never fails

@@ -9,9 +9,9 @@ import (
 // secretName is the name of the blob with the secret of standalone replicas.
 const secretName = "shoal-secret"
 
-// Secret returns the secret that all processes with this Storage share. The first process saves its
-// own. Secret never replaces a secret that can't be read: all snapshots would be lost with the
-// former secret.
+// Secret returns the secret shared by all processes that use the storage. If there is none yet, it
+// saves own. It never overwrites a secret that it failed to read, because all snapshots sealed with
+// that secret would be lost.
 func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
 	secret, err := storage.Load(ctx, secretName)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -20,7 +20,7 @@ func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
 	if len(secret) > 0 {
 		return secret, nil
 	}
-	if ctx.Err() != nil { // the answer is late, and another process may have saved since
+	if ctx.Err() != nil { // Load returned late; another process may have saved a secret since
 		return nil, ctx.Err()
 	}
 	if err := storage.Save(ctx, secretName, own); err != nil {

@@ -3,15 +3,18 @@
 //
 //	s := snapshots.New(snapshots.Config{Storage: storage, Keys: keys, Buckets: ownership, ...})
 //	err := s.Restore(ctx) // before the first request
-//	go s.Maintain(ctx)        // loads and deletes snapshots until ctx ends
+//	go s.Maintain(ctx)    // loads and deletes snapshots until ctx ends
 //	s.Run(ctx)            // saves changes until ctx ends
 //	err = s.Finish()      // saves the last changes
 //
-// Each replica saves the partitions that it owns, usually in one blob for each interval; see
-// changes.go. The name of a blob is new each time, and has the incarnation. So replicas with a
-// common storage need no lock, and neither do the old and the new process of a deploy. A replica
-// that starts loads all snapshots. Package ownership brings their copies to the owners. Snapshots
-// that nobody needs any more are deleted.
+// Each replica saves the partitions that it owns, usually in one blob per interval; see changes.go.
+// Every blob gets a new name, which includes the writer's incarnation. So replicas that share a
+// storage need no lock, and neither do the old and the new process of a deploy. A starting replica
+// loads all snapshots, and package ownership delivers their buckets to the owners. Snapshots that
+// nobody needs any more are deleted.
+//
+// A series is a whole snapshot together with the snapshots of later changes. An orphan is a series
+// whose writer is no longer a member.
 //
 // A storage may be slow, fail for a single name, or contain anything. So saving (save.go) never
 // waits for loading or deleting (restore.go, delete.go), one series never holds up the others, and
@@ -33,19 +36,19 @@ import (
 )
 
 const (
-	// saveInterval is the time from a change to its snapshot. A crash of all replicas loses the
-	// charges of this time, and of the time to save: less than 5 s.
+	// saveInterval is the delay between a change and its snapshot. A crash of all replicas loses
+	// the charges made during this delay and during the save itself: less than 5 s in all.
 	saveInterval = 3 * time.Second
-	// orphanCheckInterval is the time between two looks for restored snapshots that the owners have saved
-	// again.
+	// orphanCheckInterval is how often Maintain checks whether the owners have saved the buckets of
+	// restored snapshots, so that those snapshots can be deleted.
 	orphanCheckInterval = time.Minute
 )
 
 // Config connects a Saver with its replica.
 type Config struct {
 	Storage Storage
-	// Keys returns keys of 32 bytes. The first seals the snapshots, and all open them. The Saver
-	// asks again before each save, also from several goroutines at a time.
+	// Keys returns 32-byte encryption keys. The first seals new snapshots, and any of them can open
+	// one. Keys is called again before each save of buckets, and may be called concurrently.
 	Keys func(context.Context) ([][]byte, error)
 
 	IsMember  func(replica.Incarnation) bool
@@ -53,14 +56,14 @@ type Config struct {
 	Buckets   Buckets
 	Overrides Overrides
 	Changed   <-chan struct{} // receives when Buckets.HasUnsaved becomes true
-	// Alone: the replica belongs to no cluster. So a second process with the same storage is a
-	// split, and the Saver unites the buckets of both.
+	// Standalone is true if the replica belongs to no cluster. A second process with the same
+	// storage is then treated like the other side of a split: the Saver merges the buckets of both.
 	Alone bool
 	Clock *clock.Clock
 	Log   *slog.Logger
 }
 
-// Storage is cluster.Storage.
+// Storage stores named blobs. It mirrors cluster.Storage, which documents the methods.
 type Storage interface {
 	Save(ctx context.Context, name string, data []byte) error
 	Load(ctx context.Context, name string) ([]byte, error)
@@ -68,7 +71,7 @@ type Storage interface {
 	Delete(ctx context.Context, name string) error
 }
 
-// Buckets has the buckets of a replica. The methods are those of ownership.Ownership.
+// Buckets gives access to a replica's buckets. ownership.Ownership implements and documents it.
 type Buckets interface {
 	HasUnsaved() bool
 	CopyAll(partBytes int) iter.Seq[[]byte]
@@ -82,9 +85,8 @@ type Buckets interface {
 	OwnersHaveSaved() bool
 }
 
-// Overrides are the overrides of the cluster, as one text. The methods are those of
-// overrides.Table. Merge keeps the early end of each override, so the order of snapshots doesn't
-// matter.
+// Overrides gives access to the cluster's overrides in encoded form; overrides.Table implements it.
+// Merge never revives an ended override, so snapshots can be merged in any order.
 type Overrides interface {
 	Encode() []byte
 	Merge(encoded []byte) ([]byte, error)
@@ -97,38 +99,38 @@ type Saver struct {
 
 	saves, loads, deletes usercode.Calls
 
-	saving    saving   // belongs to Run and Finish
-	loading   loading  // belongs to Restore and Maintain
-	leftovers []string // snapshots whose deletion has failed; belongs to Maintain
+	saving    saving   // used only by Run and Finish
+	loading   loading  // used only by Restore and Maintain
+	leftovers []string // snapshots that couldn't be deleted; used only by Maintain
 
-	wake, chores idle.Signal // wake Run and Maintain
+	wake, chores idle.Signal
 	urgent       idle.Signal // makes Run save at once
 	mustList     atomic.Bool // the storage may have new snapshots
-	mustReload   atomic.Bool // see Reload
-	isRestored   atomic.Bool // see IsRestored
-	mustAsk      atomic.Bool // see Leave
-	knowsMembers atomic.Bool // the first save is due, so the replica has had saveInterval to find its cluster
-	late         nameList    // snapshots whose save was given up, and may have succeeded
+	mustReload   atomic.Bool // Reload was called, and Maintain hasn't handled it yet
+	isRestored   atomic.Bool // all listed snapshots were loaded and usable
+	mustAsk      atomic.Bool // Leave was called, so Maintain must run askAboutOrphans
+	knowsMembers atomic.Bool // set at the first save, when the replica has had time to join
+	late         nameList    // snapshots whose save was abandoned, but may have succeeded
 	obsolete     nameList    // snapshots to delete
-	merged       nameList    // snapshots whose overrides are in Overrides, and not yet in a snapshot of this replica
+	merged       nameList    // snapshots of overrides that we merged but haven't saved yet
 
-	unchecked atomic.Pointer[[]string] // the needed blobs, from a save until its check
-	checkAt   time.Time                // the earliest time of the next check; belongs to Maintain
-	missing   nameList                 // what the checks haven't found
+	unchecked atomic.Pointer[[]string] // saved blobs that checkSaved has yet to verify
+	checkAt   time.Time                // earliest next check; used only by Maintain
+	missing   nameList                 // saved blobs that have vanished from the storage
 
-	unsavedSince            atomic.Pointer[time.Time] // nil unless the last save has failed
+	unsavedSince            atomic.Pointer[time.Time] // when saves began to fail, or nil
 	saved, errors, unusable atomic.Int64
 	warnOfLeftovers         sync.Once
 }
 
-// Metrics has the fields of cluster.SnapshotMetrics, which explains them.
+// Metrics mirrors cluster.SnapshotMetrics, which documents the fields.
 type Metrics struct {
 	SavedBytes, Errors, Unusable int64
 	Unsaved                      time.Duration
 }
 
-// New returns a Saver. Wake, Reload, IsRestored and Metrics are safe for concurrent use, and Maintain
-// runs beside Run and Finish.
+// New returns a Saver. Wake, Reload, IsRestored and Metrics are safe for concurrent use, and
+// Maintain may run concurrently with Run and Finish.
 func New(c Config) *Saver {
 	s := &Saver{
 		Config:  c,
@@ -143,10 +145,10 @@ func New(c Config) *Saver {
 	return s
 }
 
-// Wake must be called after each change of the overrides.
+// Wake schedules a save. Call it after each change of the overrides.
 func (s *Saver) Wake() { s.wake.Send() }
 
-// Metrics returns the present numbers.
+// Metrics returns the current metrics.
 func (s *Saver) Metrics() Metrics {
 	m := Metrics{SavedBytes: s.saved.Load(), Errors: s.errors.Load(), Unusable: s.unusable.Load()}
 	if since := s.unsavedSince.Load(); since != nil {
@@ -155,7 +157,7 @@ func (s *Saver) Metrics() Metrics {
 	return m
 }
 
-// keyring returns the keys. It asks for them if no call has succeeded yet.
+// keyring returns the cached encryption keys, or fetches them with Config.Keys.
 func (s *Saver) keyring(ctx context.Context) (keyring, error) {
 	if keys := s.keys.Load(); keys != nil {
 		return *keys, nil
@@ -169,8 +171,8 @@ func (s *Saver) keyring(ctx context.Context) (keyring, error) {
 	return keys, nil
 }
 
-// maxNames bounds a nameList while the storage hangs. The next replica that starts finds what
-// wasn't deleted.
+// maxNames bounds a nameList while the storage hangs. Further names are dropped; the next replica
+// to start finds the undeleted snapshots.
 const maxNames = 1 << 14
 
 // nameList passes names of snapshots from one goroutine to another.
