@@ -16,7 +16,7 @@ func BenchmarkOwnerIndex(b *testing.B) {
 			sum += table.OwnerIndex(Partition(hi))
 		}
 		if sum < 0 { // never, but the compiler must not drop the sum
-			b.Error(sum)
+			b.Errorf("sum of OwnerIndex() = %d, want >= 0", sum)
 		}
 	})
 }

@@ -299,7 +299,7 @@ func TestLookUpsDoNotAllocate(t *testing.T) {
 		p := Partition(0x123456789abcdef0)
 		_, _, _ = table.OwnerIndex(p), table.Owner(p), table.Standby(p)
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("the lookups made %v allocations, want 0", n)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 		retry time.Duration // what the owner says
 		now   clock.Instant
 		ok    bool
-		left  time.Duration // what the client hears
+		left  time.Duration // what the client is told
 	}{
 		{"at once", 100 * time.Millisecond, 12, true, 100 * time.Millisecond},
 		{"later", 100 * time.Millisecond, 109, true, 3 * time.Millisecond},
@@ -50,7 +50,7 @@ func TestHowLongADenialLasts(t *testing.T) {
 				want = store.Verdict{Limit: 1, RetryAfter: tt.left, ResetAfter: tt.left}
 			}
 			if ok := c.Lookup(&r, tt.now*ms, &v); ok != tt.ok || v != want {
-				t.Errorf("%t %+v, want %t %+v", ok, v, tt.ok, want)
+				t.Errorf("Lookup() = %t, %+v; want %t, %+v", ok, v, tt.ok, want)
 			}
 		})
 	}
@@ -77,12 +77,12 @@ func TestWhichRequestsAreDenied(t *testing.T) {
 		{"a request that can wait long enough", func(r *store.Request) { r.MaxWait = time.Second }, false},
 		{"a request that can't", func(r *store.Request) { r.MaxWait = time.Second / 2 }, true},
 		{"another key", func(r *store.Request) { r.Digest.Lo = 7 }, false},
-		{"another key in the same place", func(r *store.Request) { r.Digest.Lo += sets }, false},
+		{"another key in the same set", func(r *store.Request) { r.Digest.Lo += sets }, false},
 	} {
 		r := request
 		tt.change(&r)
 		if got := c.Lookup(&r, 3*ms, new(store.Verdict)); got != tt.want {
-			t.Errorf("%s: denied is %t", tt.name, got)
+			t.Errorf("Lookup(%s) = %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func TestWhichAnswersAreKept(t *testing.T) {
 		c.Observe(&r, &tt.v, ms, 2*ms, 0)
 		r.Op = store.Take
 		if got := c.Lookup(&r, 3*ms, new(store.Verdict)); got != tt.want {
-			t.Errorf("%s: kept is %t", tt.name, got)
+			t.Errorf("%s: Lookup() = %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
@@ -125,9 +125,9 @@ func TestWhichAdmissionsEndADenial(t *testing.T) {
 		ends              bool
 	}{
 		{"a later request", 4 * ms, 1, 0, true},
-		{"a request that was under way", 2 * ms, 1, 0, false},
-		{"a look that finds tokens", 4 * ms, 0, 5, true},
-		{"a look that finds none", 4 * ms, 0, 0, false},
+		{"a request that was in flight", 2 * ms, 1, 0, false},
+		{"a peek that finds tokens", 4 * ms, 0, 5, true},
+		{"a peek that finds none", 4 * ms, 0, 0, false},
 	} {
 		var c Cache
 		r := request
@@ -135,7 +135,7 @@ func TestWhichAdmissionsEndADenial(t *testing.T) {
 		r.Tokens = tt.tokens
 		c.Observe(&r, &store.Verdict{Allowed: true, Remaining: tt.remaining}, tt.asked, 5*ms, 0)
 		if c.Has(r.Digest) == tt.ends {
-			t.Errorf("%s: ended is %t", tt.name, !tt.ends)
+			t.Errorf("after %s: Has() = %t, want %t", tt.name, tt.ends, !tt.ends)
 		}
 	}
 }
@@ -145,7 +145,7 @@ func observeChange(c *Cache, r store.Request, op store.Op, now clock.Instant) {
 	c.ObserveChange(&r, now)
 }
 
-// After a reset, only denials of later requests count, also if the answer to an earlier request
+// After a reset, only denials of later requests count, even if the answer to an earlier request
 // comes last.
 func TestForget(t *testing.T) {
 	var c Cache
@@ -214,7 +214,7 @@ func TestKeysOfOneSet(t *testing.T) {
 	observeChange(&c, *key(3), store.Reset, ms)
 	for i := range setSize + 1 {
 		if isKnown := c.LookupStale(key(i), 2*ms, new(store.Verdict)); isKnown != (i != 0 && i != 3) {
-			t.Errorf("key %d: known is %t", i, isKnown)
+			t.Errorf("LookupStale(key %d) = %t, want %t", i, isKnown, !isKnown)
 		}
 	}
 }
@@ -238,7 +238,7 @@ func TestConcurrentUse(t *testing.T) {
 	for range 10_000 {
 		var v store.Verdict
 		if !c.Lookup(&request, 2, &v) || v.RetryAfter != time.Second+v.ResetAfter {
-			t.Fatalf("%+v", v)
+			t.Fatalf("Lookup() = %+v, want a hit with RetryAfter = ResetAfter + 1s", v)
 		}
 	}
 }

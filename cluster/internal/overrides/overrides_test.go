@@ -87,11 +87,11 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 		}
 	}
 	if _, err := a.add("one more", time.Hour); !errors.Is(err, ErrFull) {
-		t.Errorf("a full table: %v", err)
+		t.Errorf("Add(to a full table) = %v, want ErrFull", err)
 	}
 	for i := range maxEnded + 9 {
 		if id, err := a.add("", time.Hour-time.Duration(i)); err != nil || !a.entries[id].IsInForce() || a.entries[id].Override == nil {
-			t.Fatalf("kill switch %d: %v", i, err)
+			t.Fatalf("Add(kill switch %d) = %v, want no error and the override in force", i, err)
 		}
 	}
 	answer, _ := b.Merge(a.Encode())
@@ -103,11 +103,11 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 		}
 	}
 	if len(a.entries) != MaxPerScope+1+maxEnded || !bytes.Equal(a.Encode(), b.Encode()) || !strings.Contains(b.log.String(), "dropped=1000") {
-		t.Errorf("%d and %d entries; the log is %s", len(a.entries), len(b.entries), &b.log)
+		t.Errorf("merged tables have %d and %d entries, want equal tables of %d and dropped=1000 in the log:\n%s", len(a.entries), len(b.entries), MaxPerScope+1+maxEnded, &b.log)
 	}
 	a.now = a.now.Add(24 * time.Hour)
 	if _, err := a.add("one more", time.Hour); err != nil || len(a.entries) != 1+maxEnded {
-		t.Errorf("after their end: %v, %d entries", err, len(a.entries))
+		t.Errorf("Add(after all expired) = %v with %d entries, want nil with %d", err, len(a.entries), 1+maxEnded)
 	}
 }
 
@@ -121,10 +121,10 @@ func TestOverridesOfKeysLeaveRoom(t *testing.T) {
 		_ = addForKey(i)
 	}
 	if err := addForKey(MaxPerScope); !errors.Is(err, ErrFull) {
-		t.Errorf("one more key: %v", err)
+		t.Errorf("Add(one key too many) = %v, want ErrFull", err)
 	}
 	if _, err := r.add("api", time.Minute); err != nil {
-		t.Errorf("a rule: %v", err)
+		t.Errorf("Add(whole rule) = %v, want nil", err)
 	}
 	var old []byte
 	for len(r.inForce) > 0 {
@@ -134,11 +134,12 @@ func TestOverridesOfKeysLeaveRoom(t *testing.T) {
 		r.now = r.now.Add(time.Millisecond)
 		_ = r.End(r.inForce[0].Id, []byte("ann"))
 	}
-	if _, _ = r.Merge(old); len(r.inForce) > 0 {
+	_, _ = r.Merge(old)
+	if len(r.inForce) > 0 {
 		t.Errorf("%v is in force again", r.inForce)
 	}
 	if err := addForKey(MaxPerScope); err != nil {
-		t.Errorf("a key after all were ended: %v", err)
+		t.Errorf("Add(key, after all were ended) = %v, want nil", err)
 	}
 }
 
@@ -147,7 +148,7 @@ func TestUnreadableOverrideCostsOnlyItself(t *testing.T) {
 	until := r.now.Add(time.Hour).UnixNano()
 	_, err := r.Merge(pb.Append(nil, &pb.Overrides{Overrides: []*pb.Override{{Id: 1, Until: until, Note: make([]byte, maxBytes)}, {Id: 2, Until: until}}}))
 	if err == nil || len(r.inForce) != 1 {
-		t.Errorf("%v, %v", err, r.inForce)
+		t.Errorf("Merge(one oversized, one valid) = %v with %v in force, want an error and one in force", err, r.inForce)
 	}
 }
 
@@ -160,7 +161,8 @@ func TestClockStepRevivesNoOverride(t *testing.T) {
 	old.List()
 	old.now = joiner.now
 	answer, _ := old.Merge(nil)
-	if _, _ = joiner.Merge(answer); len(joiner.inForce) > 0 || len(joiner.List()) != 1 {
-		t.Errorf("in force: %v", joiner.inForce)
+	_, _ = joiner.Merge(answer)
+	if len(joiner.inForce) > 0 || len(joiner.List()) != 1 {
+		t.Errorf("after Merge(expired override): %v in force and %d listed, want none in force and 1 listed", joiner.inForce, len(joiner.List()))
 	}
 }

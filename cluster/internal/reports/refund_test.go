@@ -30,7 +30,7 @@ func TestMissedRefundsAreMadeInAnyOrder(t *testing.T) {
 		attempt := transport.ID{Asker: 1, First: 3, Counter: uint64(i + 1)}
 		refund := Refund{RequestCharge: RequestCharge{Tokens: 5}, HasReceipt: true, Attempt: attempt}
 		if charge, _ := refund.Redeem(&answers, 0, 1); charge.Tokens != 5 {
-			t.Fatalf("refund %d returns %d tokens", i, charge.Tokens)
+			t.Fatalf("Redeem(refund %d) = %d tokens, want 5", i, charge.Tokens)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestLedger(t *testing.T) {
 	check := func(step string, entries int, unreported int64) {
 		t.Helper()
 		if len(l.Entries()) != entries || l.Size() != entries || l.Unreported() != unreported || l.IsWaiting() != (unreported > 0) {
-			t.Errorf("after %s: %+v, want %d notes and %d unreported tokens", step, l, entries, unreported)
+			t.Errorf("after %s: ledger = %+v, want %d entries and %d unreported tokens", step, l, entries, unreported)
 		}
 	}
 	for range 2 {
@@ -61,11 +61,11 @@ func TestNoteKeepsOnlyTheNewestIDs(t *testing.T) {
 		l.Add(rule, store.Digest{}, RequestCharge{transport.ID{First: 1, Counter: i}, 1}, limit.Time{})
 	}
 	if e := l.Entries()[0]; len(e.Charges) > 2*maxCharges || e.Tokens != 10_000 || l.Size() != len(e.Charges)+1 {
-		t.Errorf("%d charges, %d tokens, size %d", len(e.Charges), e.Tokens, l.Size())
+		t.Errorf("entry has %d charges, %d tokens and size %d; want at most %d charges, 10000 tokens and size charges+1", len(e.Charges), e.Tokens, l.Size(), 2*maxCharges)
 	}
 }
 
-// An unreadable note would never be charged.
+// An unreadable entry would never be charged.
 func TestEveryNoteCanBeRead(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	anySize := func(bits int) int64 { return random.Int64() >> (63 - random.IntN(bits+1)) }
@@ -79,7 +79,7 @@ func TestEveryNoteCanBeRead(t *testing.T) {
 			l.Add(rule, store.Digest{}, RequestCharge{Tokens: anySize(63)}, limit.Time{Now: now})
 			sent := l.Entries()[0]
 			if _, err := Decode(Report{Entries: []*Entry{sent}}.Encode(clock.Instant(now+anySize(40))), 1, clock.Instant(anySize(50))); err != nil {
-				t.Fatalf("%+v under %+v: %v", sent.Deltas, rule.Parts[0].Spec, err)
+				t.Fatalf("Decode(deltas %+v under %+v) = %v, want no error", sent.Deltas, rule.Parts[0].Spec, err)
 			}
 		}
 	}

@@ -23,7 +23,7 @@ func TestWhatEndsAnAllowance(t *testing.T) {
 		table, r := newTable(1, 1), take(rule, store.Digest{}, 1)
 		happen(table, r)
 		if table.Admit(r, 3) != nil {
-			t.Errorf("%s: admitted", name)
+			t.Errorf("%s: Admit() returned a report, want nil", name)
 		}
 	}
 }
@@ -33,13 +33,13 @@ func TestReportGivesBackOnlyItsTokens(t *testing.T) {
 	table := newTable(1, 1)
 	report := table.Admit(take(bucket.MustRule("api", "100/hour; slack 10"), store.Digest{}, 2), 1)
 	if table.Withdraw(report, 3) || !table.Withdraw(report, 2) {
-		t.Errorf("the report has %d tokens", report.tokens)
+		t.Errorf("want Withdraw(3) to fail and Withdraw(2) to succeed; the report has %d tokens left", report.tokens)
 	}
 }
 
 func TestReportForAnOwnerThatIsNoMemberLeaves(t *testing.T) {
 	table := newTable(2, 2, 3)
 	if isDue := table.isDueIn(0); isDue(&Report{}) || !isDue(&Report{opened: table.config.Now().Add(-2 * tick)}) {
-		t.Error("a report isn't due after one round of beats, or earlier")
+		t.Error("want a report to be due after one round of ticks, and no earlier")
 	}
 }

@@ -27,22 +27,22 @@ func FuzzSlotsMessages(f *testing.F) {
 			usages, _ := decodeUsages(payload)
 			answers, err := decodeAnswers(b)
 			if err != nil || len(answers) != len(usages) {
-				t.Fatalf("%d answers to %d usages, %v", len(answers), len(usages), err)
+				t.Fatalf("HandleCall() returned %d answers to %d usages, error %v; want one answer each", len(answers), len(usages), err)
 			}
 			for _, a := range answers {
 				if a.Granted < 0 || a.Free < 0 {
-					t.Errorf("%+v: %+v", usages, a)
+					t.Errorf("HandleCall(%+v) answered %+v, want Granted and Free >= 0", usages, a)
 				}
 			}
 		}
 		_ = table.Merge(key1Partition, payload, 1)
 		if err := table.Merge(key1Partition, table.Append(nil, key1Partition, 1), 1); err != nil {
-			t.Error(err)
+			t.Errorf("Merge(Append()) = %v, want nil", err)
 		}
 		table.renew(2)
 		_, _ = table.HandleCall(2, AnswerKind, payload, 2)
 		if k.running < 0 || k.running+int64(len(k.queue)) != 2 {
-			t.Errorf("%d requests run, and %d callers wait", k.running, len(k.queue))
+			t.Errorf("%d requests run and %d callers wait, want 2 in total", k.running, len(k.queue))
 		}
 	})
 }

@@ -30,7 +30,7 @@ var (
 // replicas are tables that can call each other. One replica owns all partitions.
 type replicas struct {
 	*testing.T
-	sync.WaitGroup // of all goroutines
+	sync.WaitGroup // waits for all goroutines
 	tables         map[replica.Incarnation]*Table
 	owner          atomic.Uint64
 	silent         sync.Map // the replicas that no call reaches or leaves
@@ -117,7 +117,7 @@ func (r *replicas) ask(from, to replica.Incarnation, u usage) answer {
 	}
 	answers, err := decodeAnswers(payload)
 	if err != nil || len(answers) != 1 {
-		r.Fatal(answers, err)
+		r.Fatalf("decodeAnswers() = %+v, %v; want one answer", answers, err)
 	}
 	return answers[0]
 }
@@ -212,7 +212,7 @@ func TestManyCallersUseAllSlots(t *testing.T) {
 		}
 		callers.Wait()
 		if most.Load() != limit || granted.Load() < 100 || denied.Load() < 100 {
-			t.Errorf("at most %d requests ran, %d were granted and %d denied", most.Load(), granted.Load(), denied.Load())
+			t.Errorf("at most %d requests ran, %d were granted and %d denied; want %d, and at least 100 of each", most.Load(), granted.Load(), denied.Load(), limit)
 		}
 	})
 }
@@ -250,7 +250,7 @@ func TestSlotsAfterACrash(t *testing.T) {
 		time.Sleep(lifetime)
 		for i, want := range []bool{true, true, false} {
 			if granted, _ := r.acquire(replica.Incarnation(2+i%2), 6); granted != want {
-				t.Errorf("request %d: granted is %t", i, granted)
+				t.Errorf("request %d: Acquire() granted = %t, want %t", i, granted, want)
 			}
 		}
 	})
@@ -263,18 +263,18 @@ func TestSlotsWithoutTheOwner(t *testing.T) {
 		_, _, release, answered := r.tables[2].Acquire(r.Context(), key1, 4)
 		release()
 		if took := time.Since(began); answered || took != timeout {
-			t.Errorf("a silent owner has answered: %t, after %v", answered, took)
+			t.Errorf("Acquire(silent owner) answered = %t after %v, want false after %v", answered, took, timeout)
 		}
 		for i, want := range []int64{1, 0, 0} {
 			granted, remaining, _ := r.tables[2].AcquireShare(key1, 2)
 			if granted != (i < 2) || remaining != want {
-				t.Errorf("request %d of a share of 2: %t, remaining %d", i, granted, remaining)
+				t.Errorf("request %d: AcquireShare(2) = %t, %d; want %t, %d", i, granted, remaining, i < 2, want)
 			}
 		}
 		r.silent.Clear()
 		time.Sleep(2 * renewal)
 		if n := len(r.fill(4)); n != 2 {
-			t.Errorf("%d of 4 slots are free beside the share of 2", n)
+			t.Errorf("%d of 4 slots are free beside the share of 2, want 2", n)
 		}
 	})
 }
@@ -294,8 +294,8 @@ func TestSlotOfAGoneCallerIsFree(t *testing.T) {
 	})
 }
 
-// Replica 1 has granted the only slot to replica 2, and the answer is under way. Whoever owns
-// the key next must not grant the slot again, also if replica 1 has crashed.
+// Replica 1 has granted the only slot to replica 2, and the answer is in flight. Whoever owns
+// the key next must not grant the slot again, even if replica 1 has crashed.
 func TestSlotWhoseAnswerIsUnderWay(t *testing.T) {
 	for _, next := range []replica.Incarnation{2, 3} {
 		simulate(t, 3, func(r *replicas) {
@@ -312,13 +312,13 @@ func TestSlotWhoseAnswerIsUnderWay(t *testing.T) {
 			r.owner.Store(uint64(next))
 			a := r.ask(4, next, usage{Number: 1, Wanted: 1})
 			if granted := <-answered; granted == (a.Granted == 1) || !a.Decided {
-				t.Errorf("owner %d: replica 2 got the slot: %t; replica 4 got %+v", next, granted, a)
+				t.Errorf("owner %d: replica 2 got the slot: %t; replica 4 got %+v; want a decision, and exactly one grant", next, granted, a)
 			}
 		})
 	}
 }
 
-// The owner doesn't hear of a release in time, and learns the number within a second.
+// A release doesn't reach the owner in time, but the next renewal does within a second.
 func TestReleaseWhileTheOwnerIsSilent(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		_, release := r.acquire(2, 1)
@@ -326,7 +326,7 @@ func TestReleaseWhileTheOwnerIsSilent(t *testing.T) {
 		began := time.Now()
 		release()
 		if took := time.Since(began); took != timeout {
-			t.Errorf("release returned after %v", took)
+			t.Errorf("release() returned after %v, want %v", took, timeout)
 		}
 		time.Sleep(timeout)
 		r.silent.Clear()
@@ -343,7 +343,7 @@ func TestRepeatedUsageGetsTheSameAnswer(t *testing.T) {
 		u := usage{Number: 1, Wanted: 2, Limit: 5}
 		first, second := r.ask(2, 1, u), r.ask(2, 1, u)
 		if first != second || first.Granted != 2 || first.Free != 3 {
-			t.Errorf("the answers are %+v and %+v", first, second)
+			t.Errorf("ask(same usage) = %+v, then %+v; want equal answers with 2 granted and 3 free", first, second)
 		}
 	})
 }
@@ -352,7 +352,7 @@ func TestOvertakenUsageIsIgnored(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		r.ask(2, 1, usage{Number: 2})
 		if a := r.ask(2, 1, usage{Number: 1, Wanted: 1}); a.Decided {
-			t.Errorf("an overtaken usage got %+v", a)
+			t.Errorf("ask(overtaken usage) = %+v, want undecided", a)
 		}
 		if granted, _ := r.acquire(1, 1); !granted {
 			t.Error("an overtaken usage has taken the slot")
@@ -374,7 +374,7 @@ func TestNothingHappensWhileNothingRuns(t *testing.T) {
 		}
 		time.Sleep(24 * time.Hour)
 		if n := r.calls.Load() - before; n != 0 {
-			t.Errorf("%d calls", n)
+			t.Errorf("idle replicas made %d calls, want 0", n)
 		}
 	})
 }
@@ -387,7 +387,7 @@ func TestStoppedTableKeepsNoKeys(t *testing.T) {
 		_, _, release := table.AcquireShare(key1, share)
 		release()
 		if n := len(table.keys[key1Partition]); n != 0 {
-			t.Errorf("%d keys after a request with a share of %d", n, share)
+			t.Errorf("%d keys after a request with a share of %d, want 0", n, share)
 		}
 	}
 }
@@ -415,7 +415,7 @@ func TestAskerThatWasPausedWaitsAgain(t *testing.T) {
 			_, _, release, answered := r.tables[2].Acquire(r.Context(), key1, 1)
 			defer release()
 			if answered != wantAnswer {
-				r.Errorf("after a pause of %v: answered %t", pause, answered)
+				r.Errorf("after a pause of %v: Acquire() answered = %t, want %t", pause, answered, wantAnswer)
 			}
 		})
 	}

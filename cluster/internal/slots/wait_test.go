@@ -22,7 +22,7 @@ func (r *replicas) wait(id replica.Incarnation, limit int) (release func()) {
 	r.Helper()
 	_, release, err := r.tables[id].Wait(r.Context(), key1, fixed(limit))
 	if err != nil && r.Context().Err() == nil {
-		r.Errorf("replica %d: %v", id, err)
+		r.Errorf("replica %d: Wait() = %v, want a slot", id, err)
 	}
 	return release
 }
@@ -44,10 +44,10 @@ func TestWaitingCallersRunInOrder(t *testing.T) {
 		time.Sleep(20*(10*time.Millisecond+3*latency) - 60*time.Millisecond)
 		synctest.Wait()
 		if len(order) != 20 || !slices.IsSorted(order) {
-			t.Errorf("the jobs ran in the order %v", order)
+			t.Errorf("the jobs ran in the order %v, want 0 to 19", order)
 		}
 		if calls := r.calls.Load(); calls > 3*20 {
-			t.Errorf("%d calls", calls)
+			t.Errorf("20 jobs made %d calls, want at most 3 each", calls)
 		}
 	})
 }
@@ -74,7 +74,7 @@ func TestManyFreeSlotsKeepTheOrder(t *testing.T) {
 		synctest.Wait()
 		slices.Sort(order)
 		if !slices.Equal(order, []int{0, 1, 2, 3, 4}) {
-			t.Errorf("callers %v have slots", order)
+			t.Errorf("callers %v have slots, want 0 to 4", order)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestCancelledCallerLeavesTheQueue(t *testing.T) {
 		cancel(why)
 		for range 2 {
 			if err := <-cancelled; !errors.Is(err, why) {
-				t.Errorf("a cancelled caller got %v", err)
+				t.Errorf("Wait(cancelled context) = %v, want %v", err, why)
 			}
 		}
 		release()
@@ -124,7 +124,7 @@ func TestWaitingWithoutAnOwner(t *testing.T) {
 		})
 		time.Sleep(10 * time.Second)
 		if calls := r.calls.Load(); calls > 100 {
-			t.Errorf("%d calls in 10 s", calls)
+			t.Errorf("%d calls in 10 s, want at most 100", calls)
 		}
 		r.owner.Store(1)
 		time.Sleep(renewal + 10*latency)
@@ -143,7 +143,7 @@ func TestQueueHasABound(t *testing.T) {
 		}
 		synctest.Wait()
 		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != bucket.ErrQueueFull {
-			t.Errorf("caller %d got %v", maxQueue+1, err)
+			t.Errorf("caller %d: Wait() = %v, want ErrQueueFull", maxQueue+1, err)
 		}
 		cancel()
 		synctest.Wait()
@@ -224,7 +224,7 @@ func (j *jobs) count(id replica.Incarnation, run, wait int) (waiting int) {
 		waiting += j.wait[id]
 	}
 	if running > j.limit {
-		j.Errorf("%d requests run at %v", running, time.Duration(j.now()))
+		j.Errorf("%d requests run at %v, want at most %d", running, time.Duration(j.now()), j.limit)
 	}
 	if !j.idle.IsZero() && time.Since(j.idle) > j.bound {
 		j.Errorf("a slot was free for %v at %v", time.Since(j.idle), time.Duration(j.now()))

@@ -223,7 +223,7 @@ func TestChangesAreSaved(t *testing.T) {
 			synctest.Wait()
 			synctest.Wait()
 			if b := start(t, d, "k"); b.texts[1] != fmt.Sprint("a", i) || b.texts[2] != "b" || b.age > 5*time.Second {
-				t.Errorf("restored %v after %v", b.texts, b.age)
+				t.Errorf("restored %v with age %v, want a%d and b with an age of at most 5s", b.texts, b.age, i)
 			}
 		}
 		calls := d.calls
@@ -241,7 +241,7 @@ func TestChangesAreSaved(t *testing.T) {
 		for i := range 5 { // each process deletes what is superseded
 			b := start(t, d, "k")
 			if b.texts[1] != fmt.Sprint("last", i) || b.override != "off" || b.age != time.Hour {
-				t.Errorf("restored %v and %q after %v", b.texts, b.override, b.age)
+				t.Errorf("restored %v and %q with age %v, want last%d and off with age 1h", b.texts, b.override, b.age, i)
 			}
 			time.Sleep(4 * time.Second) // until it knows the members
 			b.set(1, fmt.Sprint("last", i+1))
@@ -250,7 +250,7 @@ func TestChangesAreSaved(t *testing.T) {
 			time.Sleep(time.Hour)
 			synctest.Wait()
 			if len(d.files) > 7 { // three snapshots of two parts, and the overrides
-				t.Errorf("%d files are left", len(d.files))
+				t.Errorf("%d files are left, want at most 7", len(d.files))
 			}
 		}
 	})
@@ -267,13 +267,13 @@ func TestFailingStorage(t *testing.T) {
 			t.Errorf("the log says %d times that snapshots can't be saved:\n%s", n, &p.log)
 		}
 		if m := p.Saver.Metrics(); m.Errors < 10 || m.Unsaved < 50*time.Second || len(d.files) > 0 {
-			t.Errorf("%+v, %d files", p.Saver.Metrics(), len(d.files))
+			t.Errorf("Metrics() = %+v with %d files, want Errors >= 10, Unsaved >= 50s and no files", p.Saver.Metrics(), len(d.files))
 		}
 		d.set(nil)
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if len(d.files) != 1 || p.Saver.Metrics().Unsaved != 0 || p.logged("can be saved again") != 1 {
-			t.Errorf("%d files after the fault; the log:\n%s", len(d.files), &p.log)
+			t.Errorf("%d files after the fault, want 1, nothing unsaved and the recovery logged once:\n%s", len(d.files), &p.log)
 		}
 	})
 }
@@ -298,7 +298,7 @@ func TestRepeatedErrorIsLoggedOnce(t *testing.T) {
 				p.Finish()
 			}
 			if p.logged("\n") != 1 || p.Saver.Metrics().Errors == 0 {
-				t.Errorf("%s: %+v; the log:\n%s", name, p.Saver.Metrics(), &p.log)
+				t.Errorf("%s: Metrics() = %+v, want errors and one line in the log:\n%s", name, p.Saver.Metrics(), &p.log)
 			}
 		})
 	}
@@ -313,7 +313,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 		for partition := range 3 {
 			p := start(t, d, "k")
 			if found := p.logged("has no snapshots") == 0; found != (partition > 0) {
-				t.Errorf("the log of process %d:\n%s", partition, &p.log)
+				t.Errorf("process %d found snapshots = %t, want %t; the log:\n%s", partition, found, partition > 0, &p.log)
 			}
 			p.end()
 			clear(p.texts)
@@ -330,12 +330,12 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 		p.Unlock()
 		time.Sleep(3 * orphanCheckInterval)
 		if left, _ := d.List(t.Context()); !slices.Equal(left, names[delivered+1:]) {
-			t.Errorf("%q are left of %q", left, names)
+			t.Errorf("List() = %q, want %q", left, names[delivered+1:])
 		}
 	})
 }
 
-// A Reload reads the snapshots of members once, also if another file can never be read.
+// A Reload reads the snapshots of members once, even if another file can never be read.
 func TestReloadEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locked := snapshotName{self: 1 << 60}.String()
@@ -348,8 +348,9 @@ func TestReloadEnds(t *testing.T) {
 		time.Sleep(saveInterval)
 		member.set(1, "b")
 		time.Sleep(3 * orphanCheckInterval)
-		if p.end(); p.texts[1] != "a" {
-			t.Errorf("restored %q", p.texts[1])
+		p.end()
+		if p.texts[1] != "a" {
+			t.Errorf("Reload() restored %q, want a", p.texts[1])
 		}
 	})
 }
@@ -369,10 +370,11 @@ func TestUnusableSnapshots(t *testing.T) {
 			d.files[name] = data
 			p := start(t, d, key)
 			if p.IsRestored() || (p.startErr != nil) != (p.logged("another Cluster") > 0) {
-				t.Errorf("restored: %t, %v", p.IsRestored(), p.startErr)
+				t.Errorf("IsRestored() = %t, Restore() = %v; want false, and an error only for another key", p.IsRestored(), p.startErr)
 			}
-			if p.end(); len(p.texts) > 0 || p.Saver.Metrics().Unusable != 1 || p.logged("can't be restored") != 1 || p.logged(want) == 0 || d.files[name] == nil {
-				t.Errorf("restored %v, want %q in the log:\n%s", p.texts, want, &p.log)
+			p.end()
+			if len(p.texts) > 0 || p.Saver.Metrics().Unusable != 1 || p.logged("can't be restored") != 1 || p.logged(want) == 0 || d.files[name] == nil {
+				t.Errorf("restored %v, want nothing, one unusable file that is kept, and %q in the log:\n%s", p.texts, want, &p.log)
 			}
 		}
 		for bit := range 8 * len(good) {
@@ -389,7 +391,7 @@ func TestUnusableSnapshots(t *testing.T) {
 
 		d.files[name], d.files["holiday.jpg"] = good, nil
 		if p := start(t, d, "k"); p.texts[1] != "a" {
-			t.Errorf("restored %v", p.texts)
+			t.Errorf("restored %v, want a in partition 1", p.texts)
 		}
 	})
 }
@@ -401,18 +403,18 @@ func TestSecret(t *testing.T) {
 		d := &disk{files: map[string][]byte{secretName: {}}} // an empty file is no secret
 		for _, own := range []string{"first", "second"} {
 			if secret, err := Secret(t.Context(), d, []byte(own)); string(secret) != "first" || err != nil {
-				t.Errorf("%q, %v", secret, err)
+				t.Errorf("Secret(%q) = %q, %v; want first", own, secret, err)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		d.set(errors.New("unreachable"))
 		if _, err := Secret(ctx, d, []byte("third")); !errors.Is(err, d.err) {
-			t.Errorf("%v after an error", err)
+			t.Errorf("Secret(failing storage) = %v, want %v", err, d.err)
 		}
 		d.set(nil)
 		if secret, err := Secret(t.Context(), d, []byte("third")); string(secret) != "first" || err != nil {
-			t.Errorf("%q, %v after the error", secret, err)
+			t.Errorf("Secret(recovered storage) = %q, %v; want first", secret, err)
 		}
 	})
 }
@@ -427,7 +429,7 @@ func TestHangingStorage(t *testing.T) {
 		began := time.Now()
 		err := p.Finish()
 		if took := time.Since(began); err == nil || took > 10*time.Second || p.logged("can't be saved") != 1 || p.Saver.Metrics().Errors != 1 {
-			t.Errorf("ended after %v, %+v; the log:\n%s", took, p.Saver.Metrics(), &p.log)
+			t.Errorf("Finish() = %v after %v with %+v, want an error within 10s, counted and logged once:\n%s", err, took, p.Saver.Metrics(), &p.log)
 		}
 	})
 }
@@ -446,7 +448,7 @@ func TestClockWentBackwards(t *testing.T) {
 		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{self: 1 << 60, number: 1}
 		d.files[name.String()] = keys.seal(name, []byte("1 a"), time.Now().Add(time.Hour))
 		if p := start(t, d, "k"); p.texts[1] != "a" || p.age != -time.Hour {
-			t.Errorf("restored %v after %v", p.texts, p.age)
+			t.Errorf("restored %v with age %v, want a with age -1h", p.texts, p.age)
 		}
 	})
 }
@@ -470,7 +472,7 @@ func TestReload(t *testing.T) {
 		p.Reload()
 		synctest.Wait()
 		if !maps.Equal(p.texts, map[int]string{1: "a", 2: "a"}) {
-			t.Errorf("restored %v", p.texts)
+			t.Errorf("Reload() restored %v, want a in partitions 1 and 2", p.texts)
 		}
 	})
 }
@@ -507,7 +509,7 @@ func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
 			p.Unlock()
 			happen(p, d)
 			if left, _ := d.List(t.Context()); !slices.Contains(left, snapshotName{self: writer.Self, number: 1}.String()) {
-				t.Errorf("%s: %q are left", name, left)
+				t.Errorf("%s: List() = %q, want it to include the writer's snapshot", name, left)
 			}
 		})
 	}
@@ -519,7 +521,7 @@ func TestNamesAreBounded(t *testing.T) {
 		l.add("a", "b", "c")
 	}
 	if n := len(l.take()); n != maxNames {
-		t.Errorf("%d names", n)
+		t.Errorf("take() returned %d names, want %d", n, maxNames)
 	}
 }
 
@@ -554,7 +556,7 @@ func TestHungLoadsAreBounded(t *testing.T) {
 		p.Reload()
 		p.loadLate(t.Context())
 		if calls := storage.calls.Load(); calls != maxLoads {
-			t.Errorf("%d calls wait", calls)
+			t.Errorf("%d calls of Load hang, want %d", calls, maxLoads)
 		}
 	})
 }
@@ -571,7 +573,7 @@ func TestHungDeletionsAreBounded(t *testing.T) {
 		}
 		p.deleteObsolete(t.Context())
 		if calls := storage.calls.Load(); calls != maxDeletes || p.logged("can't be deleted") != 1 {
-			t.Errorf("%d calls wait; the log:\n%s", calls, &p.log)
+			t.Errorf("%d calls of Delete hang, want %d and one warning in the log:\n%s", calls, maxDeletes, &p.log)
 		}
 	})
 }
@@ -601,7 +603,7 @@ func TestSaveThatTheEndInterruptsLeavesNoFile(t *testing.T) {
 		err := p.Finish()
 		time.Sleep(time.Second)
 		if names, _ := d.List(t.Context()); err != nil || len(names) != 1 {
-			t.Errorf("%v, with the files %q", err, names)
+			t.Errorf("Finish() = %v with the files %q, want nil with one file", err, names)
 		}
 	})
 }
@@ -618,11 +620,11 @@ func TestUndeletableSnapshotStopsNoOther(t *testing.T) {
 				d.kept = slices.Min(slices.Collect(maps.Keys(d.files)))
 			}
 			if len(d.files) > 5 {
-				t.Fatalf("%d files are left after %d saves", len(d.files), i+1)
+				t.Fatalf("%d files are left after %d saves, want at most 5", len(d.files), i+1)
 			}
 		}
 		if p.logged("can't be deleted") != 1 {
-			t.Errorf("the log has\n%s", &p.log)
+			t.Errorf("want one warning about the failed deletion, got the log:\n%s", &p.log)
 		}
 	})
 }
@@ -645,7 +647,7 @@ func TestSnapshotOfANewMemberStays(t *testing.T) {
 		d.Unlock()
 		p.end()
 		if left, _ := d.List(t.Context()); len(left) != 1 {
-			t.Errorf("%q are left", left)
+			t.Errorf("List() = %q, want one snapshot", left)
 		}
 	})
 }

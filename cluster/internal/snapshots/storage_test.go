@@ -30,10 +30,10 @@ func TestOverridesStayUntilSavedAgain(t *testing.T) {
 		b := stopped(t, d)
 		b.Storage = refusing{d, func([]byte) bool { return true }}
 		if err := b.Finish(); err == nil {
-			t.Error("no error")
+			t.Error("Finish(full disk) = nil, want an error")
 		}
 		if c := stopped(t, d); c.override != "off" {
-			t.Errorf("restored %q", c.override)
+			t.Errorf("restored the override %q, want off", c.override)
 		}
 	})
 }
@@ -63,7 +63,7 @@ func TestErrorOfAnEarlyBatchCounts(t *testing.T) {
 			p.set(2+i, "b")
 		}
 		if err := p.save(t.Context()); err == nil {
-			t.Error("no error")
+			t.Error("save(first part refused) = nil, want an error")
 		}
 	})
 }
@@ -82,7 +82,7 @@ func TestFailedListIsRepeated(t *testing.T) {
 		time.Sleep(time.Minute)
 		b.end()
 		if b.texts[1] != "a" {
-			t.Errorf("restored %v", b.texts)
+			t.Errorf("restored %v, want a in partition 1", b.texts)
 		}
 	})
 }
@@ -93,7 +93,7 @@ func TestLateProcessSavesNoSecret(t *testing.T) {
 	cancel()
 	d := &disk{files: map[string][]byte{}}
 	if _, err := Secret(ctx, d, []byte("late")); err == nil || len(d.files) > 0 {
-		t.Errorf("%v, %d files", err, len(d.files))
+		t.Errorf("Secret(cancelled context) = %v with %d files, want an error and no files", err, len(d.files))
 	}
 }
 
@@ -105,8 +105,9 @@ func TestReplacedSnapshotStaysForOneSave(t *testing.T) {
 		for i, want := range []int{1, 2, 2} {
 			p.set(1, strings.Repeat("a", i+1))
 			err := p.save(t.Context())
-			if p.deleteLast(t.Context()); err != nil || len(d.files) != want {
-				t.Errorf("save %d: %v, %d files", i+1, err, len(d.files))
+			p.deleteLast(t.Context())
+			if err != nil || len(d.files) != want {
+				t.Errorf("save %d = %v with %d files, want nil with %d", i+1, err, len(d.files), want)
 			}
 		}
 	})
@@ -148,11 +149,11 @@ func TestIncompleteSnapshotsReplaceNothingAndDontPileUp(t *testing.T) {
 			err := p.save(t.Context())
 			p.deleteLast(t.Context())
 			if (err != nil) != d.cramped || len(d.files) > 3 {
-				t.Fatalf("save %d: %v, %d files", i, err, len(d.files))
+				t.Fatalf("save %d = %v with %d files, want an error for all but save 0, and at most 3 files", i, err, len(d.files))
 			}
 		}
 		if next := stopped(t, d); next.texts[1] != "9" || next.texts[2] != "0" {
-			t.Errorf("restored %v", next.texts)
+			t.Errorf("restored %v, want 9 in partition 1 and 0 in partition 2", next.texts)
 		}
 	})
 }
