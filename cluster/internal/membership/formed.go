@@ -53,9 +53,9 @@ func (m *Membership) isEstablished(member *Member) bool {
 // replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others
 // may start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
-	// Load hasSearched before triedAll. In the other order, triedAll could stem from a search whose
-	// lookup failed and so had no seeds to try, and hasSearched from the next, which left seeds
-	// out.
+	// Load hasSearched before triedAllSeeds. In the other order, triedAllSeeds could stem from a
+	// search whose lookup failed and so had no seeds to try, and hasSearched from the next, which
+	// left seeds out.
 	hasSearched := m.hasSearched.Load()
 	awaitsSeeds := !m.triedAll.Load() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {
