@@ -25,12 +25,12 @@ func TestLastAnswersAreKnown(t *testing.T) {
 		tokens, known := a.Find(id(i))
 		isLast := i >= first+n-answersPerPair && i < first+n
 		if known != isLast || known && tokens != int64(i) {
-			t.Fatalf("request %d: %d tokens, known %v", i, tokens, known)
+			t.Fatalf("Find(request %d) = %d, %t; want known %t, with %d tokens if so", i, tokens, known, isLast, i)
 		}
 	}
 	for _, other := range []ID{{}, {Asker: 2, First: 1, Counter: first + n - 1}, {Asker: 1, First: 3, Counter: first + n - 1}} {
 		if _, known := a.Find(other); known {
-			t.Errorf("%+v is known", other)
+			t.Errorf("Find(%+v) found an answer, want none", other)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestFirstAnswerStays(t *testing.T) {
 	}{{"the same request", answersPerPair + 5}, {"an earlier request", 5}} {
 		a.Remember(id(tt.counter), 0, 99, &store.Verdict{}, 0)
 		if tokens, known := a.Find(id(answersPerPair + 5)); !known || tokens != answersPerPair+5 {
-			t.Errorf("after %s: %d tokens, known %v", tt.name, tokens, known)
+			t.Errorf("after %s: Find() = %d, %t; want %d, true", tt.name, tokens, known, answersPerPair+5)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 	for i := 1; i <= 20; i++ {
 		tokens, known := next.Find(id(i))
 		if want := i > 10 && i%2 == 1; known != want || known && tokens != int64(i) {
-			t.Errorf("request %d: %d tokens, known %v", i, tokens, known)
+			t.Errorf("Find(request %d) = %d, %t; want known %t, with %d tokens if so", i, tokens, known, want, i)
 		}
 	}
 	if err := third.Merge(1, next.Append(nil, 1, merged.Add(MaxReportDelay)), 0); err != nil {
@@ -72,7 +72,7 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 		t.Error("an answer was dropped too early")
 	}
 	if b := next.Append(nil, 1, merged.Add(MaxReportDelay+1)); len(b) > 0 {
-		t.Errorf("%d bytes of old answers", len(b))
+		t.Errorf("Append() after MaxReportDelay = %d bytes, want 0", len(b))
 	}
 	if err := next.Merge(1, b[:len(b)-1], 0); err == nil {
 		t.Error("no error for a part of an answer")
@@ -88,7 +88,7 @@ func TestTransferOfAnswersIsBounded(t *testing.T) {
 	}
 	prefix := []byte("prefix")
 	if b := a.Append(prefix, 7, 0); len(b) > len(prefix)+1<<20 || len(b) < 60*maxAppend {
-		t.Errorf("%d bytes", len(b))
+		t.Errorf("Append() = %d bytes, want %d to %d", len(b), 60*maxAppend, len(prefix)+1<<20)
 	}
 }
 
@@ -105,13 +105,13 @@ func TestUnusedPairsAreDropped(t *testing.T) {
 	ask(2, clock.Instant(MaxReportDelay))
 	ask(3, clock.Instant(MaxReportDelay+1))
 	if known(1) || !known(2) || !known(3) {
-		t.Errorf("asker 1: %v, 2: %v, 3: %v", known(1), known(2), known(3))
+		t.Errorf("askers 1, 2, 3 known = %v, %v, %v; want false, true, true", known(1), known(2), known(3))
 	}
 	for i := range 2 * maxPairs {
 		ask(10+i, clock.Instant(MaxReportDelay).Add(time.Duration(2+i)))
 	}
 	if n := len(a.pairs); n != maxPairs || known(2) || known(9+maxPairs) || !known(10+maxPairs) {
-		t.Errorf("%d pairs", n)
+		t.Errorf("the cache holds %d pairs, want the %d most recently used", n, maxPairs)
 	}
 }
 

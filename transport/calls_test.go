@@ -24,7 +24,7 @@ func TestCall(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		peer := s.serveCalls(func(_ context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 			if from != 1 {
-				t.Errorf("called by %d", from)
+				t.Errorf("called by %d, want 1", from)
 			}
 			return append(payload, kind), nil
 		})
@@ -32,11 +32,11 @@ func TestCall(t *testing.T) {
 			payload := bytes.Repeat([]byte{byte(i), 0xee}, size)[:size]
 			got, err := peer.Call(s.Context(), uint8(i), payload)
 			if want := append(payload, byte(i)); err != nil || !bytes.Equal(got, want) {
-				t.Errorf("%d bytes: the answer has %d, %v", size, len(got), err)
+				t.Errorf("Call(%d bytes) = %d bytes, %v; want the payload followed by the kind", size, len(got), err)
 			}
 		}
 		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCall+1)); !errors.Is(err, errTooBig) {
-			t.Errorf("a payload that is too big: %v", err)
+			t.Errorf("Call(oversized payload) = %v, want errTooBig", err)
 		}
 		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCall)); err == nil || !strings.Contains(err.Error(), "too big") {
 			t.Errorf("an answer that is too big: %v", err)
@@ -67,7 +67,8 @@ func TestCallsShareAStream(t *testing.T) {
 		if call() != first {
 			t.Error("the second call has opened a stream")
 		}
-		if time.Sleep(callStreamIdle + time.Second); first.Err() == nil {
+		time.Sleep(callStreamIdle + time.Second)
+		if first.Err() == nil {
 			t.Error("an unused stream stays open")
 		}
 		call()
@@ -90,31 +91,31 @@ func TestErrorsOfCalls(t *testing.T) {
 		})
 		_, err := peer.Call(s.Context(), 1, nil)
 		if err == nil || !strings.Contains(err.Error(), "no such partition") || errors.Is(err, ErrDeadline) || errors.Is(err, ErrUnavailable) {
-			t.Errorf("an error of the handler: %v", err)
+			t.Errorf("Call(failing handler) = %v, want only the handler's error", err)
 		}
 		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
 		defer cancel()
 		s.took(time.Second, time.Second, func() {
 			if _, err := peer.Call(ctx, 2, nil); !errors.Is(err, ErrDeadline) {
-				t.Errorf("after the deadline: %v", err)
+				t.Errorf("Call() past its deadline = %v, want ErrDeadline", err)
 			}
 		})
 		ctx, cancel = context.WithCancel(s.Context())
 		time.AfterFunc(time.Second, cancel)
 		if _, err := peer.Call(ctx, 2, nil); !errors.Is(err, context.Canceled) {
-			t.Errorf("canceled: %v", err)
+			t.Errorf("canceled Call() = %v, want context.Canceled", err)
 		}
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if _, err := peer.Call(s.Context(), 2, nil); !errors.Is(err, ErrClosed) {
-				t.Errorf("closed meanwhile: %v", err)
+				t.Errorf("Call() during Close = %v, want ErrClosed", err)
 			}
 		})
 		time.Sleep(time.Second)
 		peer.Close()
 		wg.Wait()
 		if _, err := peer.Call(s.Context(), 1, nil); err != ErrClosed {
-			t.Errorf("closed before: %v", err)
+			t.Errorf("Call() after Close = %v, want ErrClosed", err)
 		}
 		time.Sleep(roundTrip)
 		if n := ended.Load(); n != 3 {
@@ -122,7 +123,7 @@ func TestErrorsOfCalls(t *testing.T) {
 		}
 		unreachable := s.dial(1, 3)
 		if _, err := unreachable.Call(s.Context(), 1, nil); !errors.Is(err, ErrUnavailable) {
-			t.Errorf("unreachable: %v", err)
+			t.Errorf("Call(unreachable peer) = %v, want ErrUnavailable", err)
 		}
 	})
 }
@@ -143,7 +144,7 @@ func TestRequestsDontWaitForCalls(t *testing.T) {
 		for range 40 {
 			wg.Go(func() {
 				if got, err := peer.Call(s.Context(), 1, payload); err != nil || len(got) != len(payload) {
-					t.Errorf("call: %d bytes, %v", len(got), err)
+					t.Errorf("Call() = %d bytes, %v; want %d bytes", len(got), err, len(payload))
 				}
 			})
 		}
@@ -153,7 +154,7 @@ func TestRequestsDontWaitForCalls(t *testing.T) {
 		}
 		wg.Wait()
 		if n := most.Load(); n < 5 || n > 32 {
-			t.Errorf("%d calls at the same time", n)
+			t.Errorf("%d calls at the same time, want 5 to 32", n)
 		}
 	})
 }
@@ -167,7 +168,7 @@ func TestAddressWithZone(t *testing.T) {
 			c.Address = address
 			c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
 				if to != address {
-					t.Errorf("the peer dials %q", to)
+					t.Errorf("the peer dials %q, want %q", to, address)
 				}
 				return s.host(1).Dial(ctx, "10.0.0.2:7947")
 			}

@@ -73,7 +73,7 @@ func TestDelayWithDriftingClocks(t *testing.T) {
 			for sent := time.Duration(0); sent < 24*time.Hour && sent < 10_000*gap; sent += gap {
 				arrived := sent + sign*sent/time.Second*drift
 				if got := d.measure(clock.Instant(sent), clock.Instant(arrived)); got < 0 || got > 3*drift*(delayWindow/time.Second) {
-					t.Fatalf("a frame every %v: a delay of %v after %v", gap, got, sent)
+					t.Fatalf("a frame every %v: measure() = %v after %v, want between 0 and the drift of three windows", gap, got, sent)
 				}
 			}
 		}

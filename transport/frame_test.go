@@ -90,13 +90,13 @@ func TestRequestsArriveAsSent(t *testing.T) {
 		}
 		r := requestReader{asker: 1, receiver: 2}
 		if err := r.begin(frame); err != nil || r.sent != clock.Instant(now) || r.count != len(calls) {
-			t.Fatalf("%d requests, sent at %d: %v", r.count, r.sent, err)
+			t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.count, r.sent, len(calls), now)
 		}
 		for i, sent := range calls {
 			var got Exchange
 			number, left, err := r.next(&got)
 			if err != nil || number != last-uint64(i) || left != time.Duration(i) {
-				t.Fatalf("request %d: number %d, %v left: %v", i, number, left, err)
+				t.Fatalf("request %d: next() = %d, %v, %v; want %d, %v, nil", i, number, left, err, last-uint64(i), time.Duration(i))
 			}
 			want := Exchange{Request: sent.Request, ID: sent.ID, Hedged: sent.Hedged}
 			if got.Request.Rule.Encoded != want.Request.Rule.Encoded {
@@ -151,12 +151,12 @@ func TestAnswersArriveAsSent(t *testing.T) {
 		sealAnswers(frame, Latest, true)
 		records, isReply, err := readAnswers(nil, frame)
 		if err != nil || !isReply || len(records) != 1 || records[0].number != math.MaxUint64-1 {
-			t.Fatalf("%d bytes, %v, %v", len(records), isReply, err)
+			t.Fatalf("readAnswers() = %d records, %v, %v; want 1 with number MaxUint64-1, true, nil", len(records), isReply, err)
 		}
 		got := Exchange{Request: store.Request{Rule: testRule(t, 1)}}
 		read := records[0].answer
 		if err := read.decode(&got); err != nil || got.Answer != want {
-			t.Errorf("got %+v, %v, want %+v", got.Answer, err, want)
+			t.Errorf("decode() = %+v, %v; want %+v", got.Answer, err, want)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func TestFramesAreProtobuf(t *testing.T) {
 		}
 		short := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), inner)
 		if got, err := unseal(short, kind, 2); err != nil || !bytes.Equal(got, inner) {
-			t.Errorf("kind %d with a shorter length: %v", kind, err)
+			t.Errorf("unseal(kind %d, unpadded length) = %x, %v; want %x", kind, got, err, inner)
 		}
 	}
 }
@@ -235,7 +235,7 @@ func TestMalformedFrames(t *testing.T) {
 		{"an unknown operation", change(record+38, 9)},
 	} {
 		if err := readAll(tt.frame); !errors.Is(err, errMalformed) {
-			t.Errorf("%s: error %v", tt.name, err)
+			t.Errorf("readAll(%s) = %v, want errMalformed", tt.name, err)
 		}
 	}
 	if err := readAll(good); err != nil {
@@ -283,14 +283,14 @@ func FuzzFrames(f *testing.F) {
 	f.Add(*callFrame(Latest, kindCall, 1, []byte("payload")).out)
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		if err := readAll(frame); err != nil && !errors.Is(err, errMalformed) {
-			t.Error(err)
+			t.Errorf("readAll(%x) = %v, want nil or errMalformed", frame, err)
 		}
 		if records, _, err := readAnswers(nil, frame); err == nil {
 			for _, record := range records {
 				e := record.answer
 				ex := Exchange{Request: store.Request{Rule: rules[0]}}
 				if err := e.decode(&ex); err == nil && int(ex.Verdict.Limit) >= len(rules[0].Parts) {
-					t.Errorf("limit %d", ex.Verdict.Limit)
+					t.Errorf("decode() accepted limit %d, want less than %d", ex.Verdict.Limit, len(rules[0].Parts))
 				}
 			}
 		}

@@ -38,13 +38,13 @@ func TestGoldenRequests(t *testing.T) {
 
 	r := requestReader{asker: 1, receiver: 2}
 	if err := r.begin(golden.Same(t, "requests.v1.bin", *frame.buf)); err != nil || r.sent != sent || r.count != len(calls) {
-		t.Fatalf("%d requests, sent at %d: %v", r.count, r.sent, err)
+		t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.count, r.sent, len(calls), sent)
 	}
 	for i, want := range calls {
 		var got Exchange
 		number, gotLeft, err := r.next(&got)
 		if err != nil || number != firstNumber+uint64(i) || gotLeft != left || got.Request.Rule.Encoded != want.Request.Rule.Encoded {
-			t.Fatalf("request %d: number %d, %v left, rule %v: %v", i, number, gotLeft, got.Request.Rule, err)
+			t.Fatalf("request %d: next() = %d, %v, %v with rule %v; want %d, %v, nil with rule %v", i, number, gotLeft, err, got.Request.Rule, firstNumber+uint64(i), left, want.Request.Rule)
 		}
 		got.Request.Rule = want.Request.Rule
 		if got != *want {
@@ -76,7 +76,7 @@ func TestGoldenAnswers(t *testing.T) {
 
 	records, isReply, err := readAnswers(nil, golden.Same(t, "answers.v1.bin", frame))
 	if err != nil || !isReply || len(records) != len(answers)+1 {
-		t.Fatalf("%d answers, reply %t: %v", len(records), isReply, err)
+		t.Fatalf("readAnswers() = %d records, %t, %v; want %d, true, nil", len(records), isReply, err, len(answers)+1)
 	}
 	got := Exchange{Request: store.Request{Rule: testRule(t, 10)}}
 	for i, want := range answers {
@@ -85,7 +85,7 @@ func TestGoldenAnswers(t *testing.T) {
 		}
 	}
 	if err := records[len(answers)].answer.decode(&got); !errors.Is(err, ErrDeadline) {
-		t.Errorf("the late answer is %v", err)
+		t.Errorf("decode(late answer) = %v, want ErrDeadline", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestGoldenCalls(t *testing.T) {
 	for name, frameKind := range map[string]uint8{"call.v1.bin": kindCall, "call-answer.v1.bin": kindCallAnswer} {
 		frame := golden.Same(t, name, *callFrame(1, frameKind, 4, []byte("payload")).out)
 		if version, kind, payload, err := readCall(frame, frameKind); err != nil || version != 1 || kind != 4 || string(payload) != "payload" {
-			t.Errorf("%s: version %d, kind %d, %q: %v", name, version, kind, payload, err)
+			t.Errorf("readCall(%s) = %d, %d, %q, %v; want 1, 4, payload, nil", name, version, kind, payload, err)
 		}
 	}
 }

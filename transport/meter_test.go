@@ -9,6 +9,6 @@ func TestMeterSortsFramesBySize(t *testing.T) {
 	}
 	want := Traffic{Frames: [frameSizes]int64{1, 1, 2, 1, 0, 0, 0, 0, 0, 1, 2}, Requests: 2064}
 	if got := m.Traffic(); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("Traffic() = %+v, want %+v", got, want)
 	}
 }

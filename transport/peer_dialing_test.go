@@ -32,7 +32,7 @@ func TestAttemptsAreBounded(t *testing.T) {
 			before := all.Load()
 			time.Sleep(time.Minute)
 			if n := all.Load() - before; n < 50 || n > 60*15 {
-				t.Errorf("%d peers: %d attempts in a minute", peers, n)
+				t.Errorf("%d peers: %d attempts in a minute, want 50 to 900", peers, n)
 			}
 			if most.Load() > maxDialing {
 				t.Errorf("%d peers: %d attempts at the same time", peers, most.Load())

@@ -205,7 +205,7 @@ func anyOrderOfEvents(s *simulation, seed uint64) {
 	}
 	wg.Wait()
 	if answered.Load() == 0 || failed.Load() == 0 {
-		s.Errorf("%d requests answered, %d failed", answered.Load(), failed.Load())
+		s.Errorf("%d requests answered, %d failed; want some of each", answered.Load(), failed.Load())
 	}
 	over.Store(true)
 	streams.Wait()
@@ -292,7 +292,7 @@ func TestAnsweredPeerIsNotSilent(t *testing.T) {
 		time.Sleep(2 * peer.config.Silence)
 		peer.received(isReply)
 		if got := peer.Health(); got != (Health{State: Healthy, WasConnected: true}) {
-			t.Errorf("after the answer: %+v", got)
+			t.Errorf("Health() after the answer = %+v, want Healthy with nothing pending", got)
 		}
 	})
 }

@@ -119,7 +119,7 @@ func TestSilentPeer(t *testing.T) {
 		wg.Go(func() { s.took(49*ms, 50*ms, func() { s.ask(peer, 2, 50*ms, ErrDeadline) }) })
 		time.Sleep(99 * ms)
 		if c := peer.Health(); c.State == Silent || peer.Health().SilentSince != cut {
-			t.Errorf("after 99 ms: %+v, silent since %v", c, peer.Health().SilentSince)
+			t.Errorf("Health() after 99 ms = %+v, want SilentSince %v and not yet Silent", c, cut)
 		}
 		time.Sleep(3 * ms)
 		s.took(0, 0, func() { s.ask(peer, 3, time.Second, ErrUnavailable) })
@@ -132,7 +132,7 @@ func TestSilentPeer(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if n := s.dials.Load(); n != 1 {
-			t.Errorf("%d connections before 2 s", n)
+			t.Errorf("%d connections before 2 s, want 1", n)
 		}
 		time.Sleep(time.Second)
 		if n := s.dials.Load(); n != 2 || peer.Health().SilentSince != cut {
@@ -158,7 +158,7 @@ func TestSilentPeerReturns(t *testing.T) {
 		time.Sleep(2 * roundTrip)
 		s.ask(peer, 3, time.Second)
 		if n := s.dials.Load(); n != 1 {
-			t.Errorf("%d connections", n)
+			t.Errorf("%d connections, want 1", n)
 		}
 	})
 }
@@ -181,7 +181,7 @@ func TestStandstillOfTheAsker(t *testing.T) {
 		wg.Wait()
 		err = peer.Ask(ex, peer.config.Now().Add(40*ms))
 		if err != nil || peer.Health().State == Silent {
-			t.Errorf("error %v, %+v", err, peer.Health())
+			t.Errorf("Ask() after a pause = %v, Health() = %+v; want nil and not Silent", err, peer.Health())
 		}
 	})
 }
@@ -203,7 +203,7 @@ func TestIdlePeerSleeps(t *testing.T) {
 		}
 		s.took(roundTrip, roundTrip, func() { s.ask(peer, 2, time.Second) })
 		if n := s.dials.Load(); n != 1 {
-			t.Errorf("%d connections", n)
+			t.Errorf("%d connections, want 1", n)
 		}
 	})
 }
@@ -233,7 +233,7 @@ func TestClosePeer(t *testing.T) {
 		for _, p := range []*Peer{connected, connecting} {
 			s.took(0, 0, func() { s.ask(p, 1, time.Second, ErrClosed) })
 			if c := p.Health(); c.IsConnected() || p.Health().IsReachable() {
-				t.Errorf("closed, and %+v", c)
+				t.Errorf("Health() after Close = %+v, want neither connected nor reachable", c)
 			}
 			p.Close()
 		}

@@ -47,7 +47,7 @@ func TestWaitersInAnyOrder(t *testing.T) {
 					end(number, statusLate)
 				}
 				if len(ex.done) > 0 {
-					t.Fatalf("waiter %d heard too much", number)
+					t.Fatalf("waiter %d got an unexpected answer", number)
 				}
 			}
 			for _, one := range w.byNumber {

@@ -22,7 +22,8 @@ func TestRepeatedRequest(t *testing.T) {
 		owner := &echo{s: s}
 		isOwner := false
 		owner.decide = func(ex *Exchange) *Peer {
-			if ex.NotOwner = !isOwner; isOwner {
+			ex.NotOwner = !isOwner
+			if isOwner {
 				owner.allow(ex)
 			}
 			return nil
@@ -32,7 +33,7 @@ func TestRepeatedRequest(t *testing.T) {
 		ex := s.calls.Get()
 		ex.Request = s.request(5)
 		if err := peer.Ask(ex, s.now().Add(time.Second)); err != nil || !ex.NotOwner {
-			t.Fatalf("%+v, %v", ex.Answer, err)
+			t.Fatalf("Ask(non-owner) = %+v, %v; want NotOwner", ex.Answer, err)
 		}
 		id := ex.ID
 		isOwner = true
@@ -41,7 +42,7 @@ func TestRepeatedRequest(t *testing.T) {
 		}
 		owner.wantDecided(5, 6)
 		if tokens, known := server.answers.Find(id); id.Asker != 1 || id.First != 2 || ex.ID != id || !known || tokens != 5 {
-			t.Errorf("ID %+v, then %+v, known %v with %d tokens", id, ex.ID, known, tokens)
+			t.Errorf("ID %+v, then %+v, known %v with %d tokens; want the same ID from 1 to 2, known with 5 tokens", id, ex.ID, known, tokens)
 		}
 	})
 }
@@ -98,7 +99,7 @@ func TestStandbyPassesRequestsOn(t *testing.T) {
 				s.took(tt.took-2*ms, tt.took+2*ms, func() { s.askCall(second, ex, 200*ms) })
 				owner.wantDecided(5, 6)
 				if ex.Verdict.Degraded != tt.degraded {
-					t.Errorf("degraded %v", ex.Verdict.Degraded)
+					t.Errorf("Verdict.Degraded = %t, want %t", ex.Verdict.Degraded, tt.degraded)
 				}
 				if tt.degraded {
 					s.askCall(second, ex, 200*ms) // again
@@ -127,7 +128,7 @@ func TestLateRequestsAreNotDecided(t *testing.T) {
 		wg.Wait()
 		owner.wantDecided(3, 4)
 		if len(owner.decided) != 2 {
-			t.Errorf("decided %v", owner.decided)
+			t.Errorf("the owner decided %v, want 2 requests", owner.decided)
 		}
 	})
 }
@@ -149,7 +150,7 @@ func TestPanicOfTheHandler(t *testing.T) {
 		s.ask(peer, 1, time.Second)
 		s.ask(peer, 13, 50*ms, ErrDeadline, ErrUnavailable)
 		if _, err := peer.Call(s.Context(), 1, nil); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "unlucky") {
-			t.Errorf("call: %v", err)
+			t.Errorf("Call(panicking handler) = %v, want ErrUnavailable with the panic's text", err)
 		}
 		s.connect(peer, 2*time.Second)
 		s.ask(peer, 2, time.Second)
@@ -229,7 +230,7 @@ func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
 				t.Errorf("timeout %v: %d answers are known and %d move, want %d", timeout, len(known), len(moved.Answers), want)
 			}
 			if growth := server.answers.growth.Load(); growth > answersPerPair {
-				t.Errorf("timeout %v: %d more places", timeout, growth)
+				t.Errorf("timeout %v: the cache grew by %d cells, want at most %d", timeout, growth, answersPerPair)
 			}
 		})
 	}

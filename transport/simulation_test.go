@@ -69,7 +69,7 @@ func (s *simulation) serve(replica int, h Handler) *Server {
 	s.Cleanup(func() {
 		server.Close()
 		if err := <-served; err != nil && !errors.Is(err, net.ErrClosed) {
-			s.Errorf("Serve returned %v", err)
+			s.Errorf("Serve() = %v, want nil or net.ErrClosed", err)
 		}
 	})
 	return server
@@ -128,9 +128,9 @@ func (s *simulation) askCall(p *Peer, ex *Exchange, left time.Duration, or ...er
 	err := p.Ask(ex, expire)
 	switch {
 	case err == nil && ex.Verdict.Remaining != ex.Request.Tokens:
-		s.Errorf("request %d has the answer %+v", ex.Request.Tokens, ex.Answer)
+		s.Errorf("Ask(request %d) = %+v, want Remaining to echo the tokens", ex.Request.Tokens, ex.Answer)
 	case err != nil && !slices.Contains(or, err):
-		s.Errorf("request %d: %v", ex.Request.Tokens, err)
+		s.Errorf("Ask(request %d) = %v, want nil or one of %v", ex.Request.Tokens, err, or)
 	}
 	if late := s.now().Sub(expire); late > 0 {
 		s.Errorf("request %d returned %v late", ex.Request.Tokens, late)
@@ -196,7 +196,7 @@ func (e *echo) wantDecided(from, to int) {
 	defer e.mu.Unlock()
 	for n := from; n < to; n++ {
 		if times := e.decided[int64(n)]; times != 1 {
-			e.s.Errorf("request %d was decided %d times", n, times)
+			e.s.Errorf("request %d was decided %d times, want once", n, times)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestChooseIP(t *testing.T) {
 		{"the host has lost its address", nil, []netip.Addr{v6}, private, v6},
 	} {
 		if got := chooseIP(tt.candidates, tt.last, tt.local); got != tt.want {
-			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
+			t.Errorf("%s: chooseIP() = %v, want %v", tt.name, got, tt.want)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestAdvertisedAddressIsReachable(t *testing.T) {
 			first := m.Self().Address
 			time.Sleep(formTimeout)
 			if first != c.Bind || m.Self().Address != c.Bind {
-				t.Errorf("%s: %s, and then %s", host, first, m.Self().Address)
+				t.Errorf("Advertise %s: Self().Address = %s, then %s; want %s both times", host, first, m.Self().Address, c.Bind)
 			}
 		})
 	}
@@ -87,7 +87,7 @@ func TestNameOfLoopbackIsNotAdvertised(t *testing.T) {
 		m := start(t, c)
 		time.Sleep(time.Minute)
 		if address := m.Self().Address; address != c.Bind {
-			t.Errorf("the address is %s", address)
+			t.Errorf("Self().Address = %s, want %s", address, c.Bind)
 		}
 	})
 }
@@ -105,7 +105,7 @@ func TestFailedLookKeepsTheAddress(t *testing.T) {
 		m.interfaceAddrs = func() ([]net.Addr, error) { return nil, syscall.EMFILE }
 		last := netip.MustParseAddrPort("10.0.0.2:7946")
 		if got := m.advertise(t.Context(), nil, last); got != last {
-			t.Errorf("the address is %v", got)
+			t.Errorf("chooseAddress() = %v, want the last choice %v", got, last)
 		}
 	})
 }

@@ -19,14 +19,14 @@ func TestUnderstood(t *testing.T) {
 		d := start(t, c)
 		within(t, time.Second, "b has met d", func() bool { return all[1].Roster().names() == "a b c d" })
 		if err := all[1].AwaitAgreement(t.Context()); err != nil || !agree(append(all, d), 4) {
-			t.Errorf("understood by %q and %q: %v", all[0].Roster().names(), all[2].Roster().names(), err)
+			t.Errorf("members are %q and %q after AwaitAgreement() = %v; want 4 members everywhere and nil", all[0].Roster().names(), all[2].Roster().names(), err)
 		}
 		net.Host("10.0.0.1").Crash()
 		time.Sleep(3 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := all[1].AwaitAgreement(ctx); err != nil {
-			t.Errorf("a crashed member delays: %v", err)
+			t.Errorf("AwaitAgreement() with a crashed member = %v, want nil", err)
 		}
 	})
 }

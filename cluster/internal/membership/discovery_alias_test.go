@@ -46,7 +46,7 @@ func TestSeedsAreAliases(t *testing.T) {
 			t.Errorf("%d calls in a minute, want at most %d; members: %s", calls.Load(), most, all[0].Roster().names())
 		}
 		if rejected := all[0].PortCounts().Rejected; rejected != 0 {
-			t.Errorf("%d connections count as rejected", rejected)
+			t.Errorf("PortCounts().Rejected = %d, want 0", rejected)
 		}
 		net.Cut(net.Host("10.0.0.1"), net.Host("10.0.0.2"))
 		time.Sleep(time.Minute)

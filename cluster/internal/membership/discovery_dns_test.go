@@ -46,7 +46,7 @@ func simulateNames(t *testing.T, f func(t *testing.T, net *simnet.Net)) {
 	simulate(t, f)
 }
 
-// serveName answers one question after 1 ms. Messages begin with their length (RFC 1035, section
+// serveName answers one query after 1 ms. Messages begin with their length (RFC 1035, section
 // 4.2.2).
 func serveName(t *testing.T, conn net.Conn) {
 	defer conn.Close()
@@ -104,8 +104,9 @@ func TestResolveNames(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			got, err := resolve(ctx, tt.seeds)
-			if slices.Sort(got); !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
-				t.Errorf("%q became %q, %v; want %q", tt.seeds, got, err, tt.want)
+			slices.Sort(got)
+			if !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
+				t.Errorf("resolve(%q) = %q, %v; want %q, failure %t", tt.seeds, got, err, tt.want, tt.fails)
 			}
 		})
 	}
@@ -133,8 +134,9 @@ func TestStartWaitsForNoNameServer(t *testing.T) {
 		c := at(net, "10.0.0.9", "a")
 		c.Seeds, c.Advertise = []string{"api.test.:7946", "_gossip._tcp.api.test.:0"}, "one.test.:7946"
 		began := time.Now()
-		if start(t, c); time.Since(began) > 0 {
-			t.Errorf("the start took %v", time.Since(began))
+		start(t, c)
+		if time.Since(began) > 0 {
+			t.Errorf("the start took %v, want 0", time.Since(began))
 		}
 		time.Sleep(time.Second) // the name server ends
 	})

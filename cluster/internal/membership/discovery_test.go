@@ -26,11 +26,11 @@ func TestResolveSeeds(t *testing.T) {
 		{[]string{"no..name:7946", "10.0.0.1:1"}, []string{"10.0.0.1:1"}, true}, // DNS isn't asked for such a name
 	} {
 		if got, err := resolve(t.Context(), tt.seeds); !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
-			t.Errorf("%q became %q, %v; want %q", tt.seeds, got, err, tt.want)
+			t.Errorf("resolve(%q) = %q, %v; want %q, failure %t", tt.seeds, got, err, tt.want, tt.fails)
 		}
 	}
 	if got, err := resolve(t.Context(), []string{"localhost:7946"}); err != nil || !slices.Contains([]string{"127.0.0.1:7946", "[::1]:7946"}, got[0]) {
-		t.Errorf("localhost became %q, %v", got, err)
+		t.Errorf("resolve(localhost:7946) = %q, %v; want a loopback address", got, err)
 	}
 }
 
@@ -62,12 +62,12 @@ func TestAddressesToJoin(t *testing.T) {
 		for range 200 {
 			join := choose(tt.missing, set(tt.lost))
 			if len(join) != tt.count {
-				t.Fatalf("%s: %q", tt.name, join)
+				t.Fatalf("%s: chooseJoinTargets() = %q, want %d addresses", tt.name, join, tt.count)
 			}
 			maps.Copy(chosen, set(join))
 		}
 		if !maps.Equal(chosen, set(tt.from)) {
-			t.Errorf("%s: %v, want %q", tt.name, chosen, tt.from)
+			t.Errorf("%s: all chosen addresses = %v, want %q", tt.name, chosen, tt.from)
 		}
 	}
 }
@@ -79,8 +79,9 @@ func TestPausesOfDiscovery(t *testing.T) {
 	expect := func(complete bool, want ...time.Duration) {
 		t.Helper()
 		for _, want := range want {
-			if pause = d.nextPause(pause, complete); pause != want {
-				t.Errorf("a pause of %v, want %v", pause, want)
+			pause = d.nextPause(pause, complete)
+			if pause != want {
+				t.Errorf("nextInterval() = %v, want %v", pause, want)
 			}
 		}
 	}
@@ -117,7 +118,7 @@ func TestLostAddresses(t *testing.T) {
 	}
 	table.NotifyLeave(nodeOf("alive", 1))
 	if len(table.byID) != 2 {
-		t.Errorf("%d incarnations are kept", len(table.byID))
+		t.Errorf("%d incarnations are kept, want 2", len(table.byID))
 	}
 }
 
@@ -136,11 +137,11 @@ func TestSeedsAreBounded(t *testing.T) {
 	for range 5 {
 		seeds, err := m.findSeeds(t.Context())
 		if len(seeds) != maxSeeds || err != nil {
-			t.Fatalf("%d seeds, %v", len(seeds), err)
+			t.Fatalf("findSeeds() = %d seeds, %v; want %d, nil", len(seeds), err, maxSeeds)
 		}
 		d.widen(seeds[:1:1], seeds)
 	}
 	if len(d.tried) > 2*maxSeeds {
-		t.Errorf("%d seeds are remembered", len(d.tried))
+		t.Errorf("%d seeds are remembered, want at most %d", len(d.tried), 2*maxSeeds)
 	}
 }

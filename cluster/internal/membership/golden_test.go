@@ -7,11 +7,11 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/golden"
 )
 
-// Gossip tells the name, the metadata and the hashes of a member.
+// Gossip carries the name, the metadata and the hashes of a member.
 func TestGoldenGossip(t *testing.T) {
 	nodeName := golden.Same(t, "node-name.txt", []byte(port.NodeName("api-0", 0x0102030405060708)))
 	if name, id, err := port.ParseNodeName(string(nodeName)); name != "api-0" || id != 0x0102030405060708 || err != nil {
-		t.Errorf("the name is %q, %x: %v", name, id, err)
+		t.Errorf("ParseNodeName() = %q, %x, %v; want api-0, 102030405060708, nil", name, id, err)
 	}
 	for file, want := range map[string]metadata{
 		"metadata-leaving.bin":  {version: 1, generation: 2, fingerprint: 3, leaving: true, zone: "eu-west-1a", address: "10.0.0.1:7946"},

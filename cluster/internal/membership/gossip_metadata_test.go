@@ -25,7 +25,7 @@ func TestMetadata(t *testing.T) {
 			}
 		}
 		if got, err := decodeMetadata(b[:len(b)-1]); err == nil {
-			t.Errorf("a part of the bytes gave %+v", got)
+			t.Errorf("decodeMetadata(truncated) = %+v, want an error", got)
 		}
 	}
 }
@@ -36,7 +36,7 @@ func TestVersionInMetadata(t *testing.T) {
 	}
 	for _, later := range []uint32{transport.Latest + 1, 256} {
 		if got, err := decode(later); err != nil || got.version != transport.Latest {
-			t.Errorf("version %d became %+v, %v", later, got, err)
+			t.Errorf("decodeMetadata(version %d) = %+v, %v; want version transport.Latest", later, got, err)
 		}
 	}
 	if _, err := decode(transport.Oldest - 1); err == nil {
@@ -44,7 +44,7 @@ func TestVersionInMetadata(t *testing.T) {
 	}
 }
 
-// FuzzDecodeMetadata reads everything that gossip tells of a member: hashes, name and metadata.
+// FuzzDecodeMetadata reads everything that gossip says about a member: hashes, name and metadata.
 func FuzzDecodeMetadata(f *testing.F) {
 	f.Add(hashes{1, 2}.encode())
 	f.Add([]byte(port.NodeName("a", 1)))
@@ -54,7 +54,7 @@ func FuzzDecodeMetadata(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodeHashes(b)
 		if name, id, err := port.ParseNodeName(string(b)); err == nil && (name == "" || id == 0) {
-			t.Errorf("%q gave %q, %d", b, name, id)
+			t.Errorf("ParseNodeName(%q) = %q, %d; want an error, or a name and a nonzero ID", b, name, id)
 		}
 		d, err := decodeMetadata(b)
 		if err != nil {
@@ -62,7 +62,7 @@ func FuzzDecodeMetadata(f *testing.F) {
 		}
 		d.version = transport.Latest
 		if again, err := decodeMetadata(d.encode()); err != nil || again != d {
-			t.Errorf("%x gave %+v, and then %+v, %v", b, d, again, err)
+			t.Errorf("input %x: decodeMetadata(encode()) = %+v, %v; want %+v", b, again, err, d)
 		}
 	})
 }

@@ -115,10 +115,10 @@ func TestReplicasFindEachOther(t *testing.T) {
 		for _, m := range all {
 			self := m.Roster().ByID(m.Self().ID)
 			if self == nil || self.Name != m.Self().Name || self.Address != m.Self().Address || self.Peer != nil {
-				t.Errorf("%s sees itself as %+v", m.Self().Name, self)
+				t.Errorf("%s sees itself as %+v, want its own name and address, and no Peer", m.Self().Name, self)
 			}
 			if !m.Formed() || m.Health() != 0 {
-				t.Errorf("%s: formed %v, health %d", m.Self().Name, m.Formed(), m.Health())
+				t.Errorf("%s: Formed() = %v, Health() = %d; want true, 0", m.Self().Name, m.Formed(), m.Health())
 			}
 		}
 		within(t, time.Second, "all are connected", func() bool {
@@ -155,7 +155,7 @@ func TestReplicaAlone(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if !alone.Formed() || strings.Count(log.String(), "found no other replica") != 1 || !strings.Contains(log.String(), "10.0.0.9") {
-			t.Errorf("formed: %v; log:\n%s", alone.Formed(), &log)
+			t.Errorf("Formed() = %v, want true and one warning that names the seed; log:\n%s", alone.Formed(), &log)
 		}
 	})
 }
@@ -170,7 +170,7 @@ func TestManyJoinsMakeFewViews(t *testing.T) {
 		views := 0
 		m.Start(silentHandler{}, func(roster *Roster) {
 			if roster != m.Roster() {
-				t.Error("the view isn't the present view")
+				t.Error("the view isn't the current view")
 			}
 			views++
 		})
@@ -180,7 +180,7 @@ func TestManyJoinsMakeFewViews(t *testing.T) {
 		within(t, time.Second, "all are members", func() bool { return m.Roster().names() == "a b c d e f g h i" })
 		synctest.Wait()
 		if views > 5 {
-			t.Errorf("%d views", views)
+			t.Errorf("8 joins caused %d views, want at most 5", views)
 		}
 	})
 }
@@ -253,7 +253,7 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if !agree(all, 2) || !strings.Contains(log.String(), "member=foreign") {
-			t.Errorf("members %q; log:\n%s", all[0].Roster().names(), &log)
+			t.Errorf("members = %q, want 2 and a warning about the foreign one; log:\n%s", all[0].Roster().names(), &log)
 		}
 	})
 }
@@ -274,7 +274,7 @@ func TestGossipNoticesACrash(t *testing.T) {
 	slices.Sort(times)
 	t.Log(times)
 	if median := times[len(times)/2]; median > 2100*time.Millisecond {
-		t.Errorf("a crash is noticed after %v", median)
+		t.Errorf("median time to detect a crash = %v, want at most 2.1s", median)
 	}
 }
 
@@ -291,7 +291,7 @@ func TestSplitHeals(t *testing.T) {
 			net.Partition(sides[0], sides[1])
 			time.Sleep(length)
 			if !agree(all[:3], 3) || !agree(all[3:], 2) {
-				t.Errorf("split for %v: %q and %q", length, all[0].Roster().names(), all[4].Roster().names())
+				t.Errorf("split for %v: members = %q and %q, want 3 and 2 members", length, all[0].Roster().names(), all[4].Roster().names())
 			}
 			net.HealAll()
 			within(t, 10*time.Second, "the split is healed", func() bool { return agree(all, 5) })
@@ -309,7 +309,7 @@ func TestSplitHealsWithoutSeeds(t *testing.T) {
 		net.Cut(net.Host("10.0.0.2"), net.Host("10.0.0.3"))
 		time.Sleep(5 * time.Minute)
 		if !agree(all[1:2], 1) || !agree(all[2:], 1) {
-			t.Errorf("members %q and %q", all[1].Roster().names(), all[2].Roster().names())
+			t.Errorf("members = %q and %q, want each replica alone", all[1].Roster().names(), all[2].Roster().names())
 		}
 		net.HealAll()
 		within(t, 10*time.Second, "the split is healed", func() bool { return agree(all[1:], 2) })
@@ -333,8 +333,9 @@ func TestLeave(t *testing.T) {
 			t.Error(err)
 		}
 		began := time.Now()
-		if leaving.Leave(); time.Since(began) > leaveTimeout {
-			t.Errorf("left after %v", time.Since(began))
+		leaving.Leave()
+		if time.Since(began) > leaveTimeout {
+			t.Errorf("Leave() took %v, want at most %v", time.Since(began), leaveTimeout)
 		}
 		within(t, 100*time.Millisecond, "all have heard the leave message", func() bool { return agree(all[:3], 3) })
 	})
@@ -368,7 +369,7 @@ func TestPeersOutliveViews(t *testing.T) {
 			t.Error("b has another peer")
 		}
 		if _, err := peerC.Call(t.Context(), 1, nil); !errors.Is(err, transport.ErrClosed) {
-			t.Errorf("the peer of c is open: %v", err)
+			t.Errorf("Call(c) = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -378,7 +379,7 @@ func TestAdvertise(t *testing.T) {
 		c := at(net, "10.0.0.1", "")
 		c.Advertise = "192.0.2.1:7000"
 		if self := start(t, c).Self(); self.Name != "192.0.2.1:7000" || self.Address != self.Name {
-			t.Errorf("%+v", self)
+			t.Errorf("Self() = %+v, want 192.0.2.1:7000 as name and address", self)
 		}
 	})
 }
@@ -389,11 +390,11 @@ func TestOpenFails(t *testing.T) {
 		c := at(net, "10.0.0.1", "a")
 		c.Bind = "10.0.0.2:7946"
 		if _, err := Open(c); err == nil || !strings.Contains(err.Error(), "cluster: Config.Bind: ") {
-			t.Error(err)
+			t.Errorf("Open(another host's address) = %v, want an error about Config.Bind", err)
 		}
 		start(t, at(net, "10.0.0.1", "a"))
 		if _, err := Open(at(net, "10.0.0.1", "b")); !errors.Is(err, syscall.EADDRINUSE) {
-			t.Error(err)
+			t.Errorf("Open(port in use) = %v, want EADDRINUSE", err)
 		}
 	})
 }

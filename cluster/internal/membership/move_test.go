@@ -48,7 +48,7 @@ func testMove(t *testing.T, net *simnet.Net, name string, loss float64, unnotice
 	time.Sleep(15 * time.Second)
 	for _, m := range all {
 		if moved := m.Roster().byID[all[2].Self().ID]; !agree(all, 3) || moved.Address != "10.0.0.4:7946" || moved.Name != all[2].Self().Name {
-			t.Errorf("%s sees %s", m.Self().Name, m.Roster().names())
+			t.Errorf("%s sees %s, want 3 members with the moved one at 10.0.0.4:7946", m.Self().Name, m.Roster().names())
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestOneWayLastsUntilAReplicaConnects(t *testing.T) {
 		net.Reset(open, closed)
 		time.Sleep(20 * time.Second)
 		if b.Roster().names() != "b" || !b.OneWay() || a.OneWay() {
-			t.Errorf("b has the members %q; one way: a %v, b %v", b.Roster().names(), a.OneWay(), b.OneWay())
+			t.Errorf("b has the members %q, a.OneWay() = %v, b.OneWay() = %v; want only b, false, true", b.Roster().names(), a.OneWay(), b.OneWay())
 		}
 		net.HealAll()
 		closed.RefuseStreams(false)

@@ -70,12 +70,14 @@ func TestReportOfAbsence(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		before := b.Roster()
-		if report(); b.Roster() != before {
+		report()
+		if b.Roster() != before {
 			t.Error("b believes a report about a member that answers")
 		}
 
 		net.Cut(net.Host("10.0.0.2"), net.Host("10.0.0.4"))
-		if report(); b.Roster().names() != "a b c" {
+		report()
+		if b.Roster().names() != "a b c" {
 			t.Errorf("after a report about a silent member, b sees %s", b.Roster().names())
 		}
 		net.HealAll()

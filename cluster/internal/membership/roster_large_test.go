@@ -25,10 +25,10 @@ func TestMembersBeyondTheTableOwnNothing(t *testing.T) {
 	for i, m := range roster.Members {
 		sum += roster.Partitions(m)
 		if i >= ring.MaxMembers && roster.Partitions(m) != 0 {
-			t.Errorf("%s has %d partitions", m.Name, roster.Partitions(m))
+			t.Errorf("Partitions(%s) = %d, want 0 beyond ring.MaxMembers", m.Name, roster.Partitions(m))
 		}
 	}
 	if len(roster.Members) != len(alive) || sum != ring.Partitions {
-		t.Errorf("%d members have %d partitions", len(roster.Members), sum)
+		t.Errorf("%d members have %d partitions, want %d and %d", len(roster.Members), sum, len(alive), ring.Partitions)
 	}
 }

@@ -32,7 +32,7 @@ func TestNewestIncarnationIsTheMember(t *testing.T) {
 	for range 50 {
 		rand.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
 		if roster := mustRoster(t, alive...); !roster.hasMembers(want.Members) || roster.hashes() != want.hashes() {
-			t.Fatalf("members %v", roster.Members)
+			t.Fatalf("newRoster(shuffled) has members %v, want %v and equal hashes", roster.Members, want.Members)
 		}
 	}
 	if want.ByID(2) == nil || want.ByID(1) != nil {
@@ -55,7 +55,7 @@ func TestChangedViews(t *testing.T) {
 		{"a leaving member", mustRoster(t, incarnation("a", 1, 1), leaving), false, true},
 	} {
 		if roster.hasMembers(tt.other.Members) != tt.same || (roster.Hash == tt.other.Hash) != tt.hash {
-			t.Errorf("%s: same %v, hash %x and %x", tt.name, roster.hasMembers(tt.other.Members), roster.Hash, tt.other.Hash)
+			t.Errorf("%s: hasMembers() = %v, hashes %x and %x; want %v, equal hashes %v", tt.name, roster.hasMembers(tt.other.Members), roster.Hash, tt.other.Hash, tt.same, tt.hash)
 		}
 	}
 }
@@ -68,13 +68,13 @@ func TestAssignment(t *testing.T) {
 	for p := range ring.Partitions {
 		owner, standby := roster.Assigned(p), roster.Standby(p)
 		if owner.Name != roster.Table.Owner(p) || standby.Name != roster.Table.Standby(p) || owner.ID == standby.ID {
-			t.Fatalf("partition %d: owner %s, standby %s", p, owner.Name, standby.Name)
+			t.Fatalf("partition %d: owner %s, standby %s; want two different members, as in Table", p, owner.Name, standby.Name)
 		}
 		owned[owner.ID]++
 	}
 	for _, m := range roster.Members {
 		if roster.Partitions(m) != owned[m.ID] || m.Leaving != (owned[m.ID] == 0) {
-			t.Errorf("%s has %d partitions, counted %d", m.Name, roster.Partitions(m), owned[m.ID])
+			t.Errorf("Partitions(%s) = %d, want %d, and 0 exactly if it is leaving", m.Name, roster.Partitions(m), owned[m.ID])
 		}
 	}
 	if alone := mustRoster(t, leaving); alone.Assigned(0).ID != leaving.ID || alone.Standby(0) != nil {

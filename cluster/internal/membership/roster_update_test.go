@@ -48,7 +48,7 @@ func TestBurstOfChangesMakesOneView(t *testing.T) {
 	}
 }
 
-// A replica that returns from a split tells that all others are dead. A member that answers stays
+// A replica that returns from a split says that all others are dead. A member that answers stays
 // in the view.
 func TestRumorPartsNoMembers(t *testing.T) {
 	simulate(t, func(t *testing.T, net *simnet.Net) {

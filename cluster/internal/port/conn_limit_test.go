@@ -102,7 +102,7 @@ func TestMemberIsNoStranger(t *testing.T) {
 		b.connLimit.mu.Lock()
 		defer b.connLimit.mu.Unlock()
 		if n := len(b.strangers); n > 0 {
-			s.Errorf("%d strangers", n)
+			s.Errorf("%d strangers, want 0", n)
 		}
 	})
 }

@@ -29,11 +29,11 @@ func TestDatagrams(t *testing.T) {
 		expect := func(what string, p *Port, datagram []byte, want bool) {
 			t.Helper()
 			if got, err := p.open(datagram); (err == nil) != want || want && !bytes.Equal(got, message) {
-				t.Errorf("%s: opened %v, %q", what, err, got)
+				t.Errorf("%s: openDatagram() = %q, %v; want success %t", what, got, err, want)
 			}
 		}
 		if len(sealed) != len(message)+Overhead || bytes.Contains(sealed, message) {
-			t.Errorf("%d bytes: %x", len(sealed), sealed)
+			t.Errorf("sealFor() = %d bytes, %x; want %d bytes without the plaintext", len(sealed), sealed, len(message)+Overhead)
 		}
 		expect("a datagram", b, sealed, true)
 		expect("sent back", a, sealed, false)
@@ -64,7 +64,7 @@ func TestManyRemotes(t *testing.T) {
 	for i := range uint64(3 * maxRemotes) {
 		p.update(i, func(r *remote) { r.ahead = int64(i) })
 		if len(p.remotes) > maxRemotes {
-			t.Fatalf("%d replicas", len(p.remotes))
+			t.Fatalf("len(remotes) = %d, want at most %d", len(p.remotes), maxRemotes)
 		}
 	}
 	if _, err := p.open(newPort(t, 2, ours).sealFor(1, nil)); err != nil {
@@ -86,7 +86,7 @@ func FuzzDatagram(f *testing.F) {
 		}
 		for _, d := range [][]byte{changed, change, append(bytes.Clone(sealed), change...)} {
 			if _, err := b.open(d); (err == nil) != bytes.Equal(d, sealed) {
-				t.Errorf("%x: opened %v", d, err)
+				t.Errorf("openDatagram(%x) = %v, want nil exactly if the datagram is unchanged", d, err)
 			}
 		}
 	})
@@ -127,15 +127,15 @@ func TestDatagramsOfKnownReplicas(t *testing.T) {
 			b.update(other, func(r *remote) { r.greeted = time.Now() })
 		}
 		if _, err := b.open(a.sealFor(3, nil)); err != errStranger {
-			t.Errorf("for another member: %v", err)
+			t.Errorf("openDatagram(for another member) = %v, want errStranger", err)
 		}
 		time.Sleep(maxConnAge)
 		if _, err := b.open(a.sealFor(2, nil)); err != nil {
-			t.Errorf("while the connection lasts: %v", err)
+			t.Errorf("openDatagram() while the connection lasts = %v, want nil", err)
 		}
 		time.Sleep(maxAge + time.Second)
 		if _, err := b.open(a.sealFor(2, nil)); err != errStranger {
-			t.Errorf("without a new connection: %v", err)
+			t.Errorf("openDatagram() without a new connection = %v, want errStranger", err)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestGoldenDatagram(t *testing.T) {
 		sender, receiver := newPort(t, 1, []byte(goldenSecret)), newPort(t, 2, []byte(goldenSecret))
 		message, err := receiver.open(golden.Read(t, "datagram.bin", sender.sealFor(2, []byte("alive"))))
 		if string(message) != "alive" || err != nil {
-			t.Errorf("got %q, %v", message, err)
+			t.Errorf("openDatagram(datagram.bin) = %q, %v; want alive, nil", message, err)
 		}
 	})
 }

@@ -32,7 +32,7 @@ func FuzzHello(f *testing.F) {
 		}
 		server.remote = 0
 		if err := server.check(changed); (err == nil) != bytes.Equal(changed, hello) {
-			t.Errorf("%x: %v", changed, err)
+			t.Errorf("verifyHello(%x) = %v, want nil exactly if the hello is unchanged", changed, err)
 		}
 	})
 }
@@ -62,7 +62,7 @@ func FuzzConnection(f *testing.F) {
 				_ = stranger.Close()
 			}()
 			if _, err := b.accept(&limitedConn{Conn: accepted, limit: new(connLimit)}); err == nil || strings.Contains(err.Error(), "panics") {
-				t.Errorf("%x: %v", sent, err)
+				t.Errorf("accept(%x) = %v, want an error that isn't a panic", sent, err)
 			}
 			_ = accepted.Close()
 		}
@@ -132,7 +132,7 @@ func TestRepeatedHello(t *testing.T) {
 		t.Error(err)
 	}
 	if err := second.check(hello); err == nil || !strings.Contains(err.Error(), "Secret") {
-		t.Errorf("a repeated hello: %v", err)
+		t.Errorf("verifyHello(replayed) = %v, want an error about the Secret", err)
 	}
 }
 
@@ -143,7 +143,8 @@ type slowConn struct {
 }
 
 func (c *slowConn) Write(b []byte) (int, error) {
-	if c.before--; c.before == -1 {
+	c.before--
+	if c.before == -1 {
 		time.Sleep(9 * time.Second) // a server waits for 10 s
 	}
 	return c.Conn.Write(b)

@@ -33,7 +33,7 @@ func TestHealthCheckIsNoRejection(t *testing.T) {
 			p := s.open(1, nil)
 			p.recordRejection(p.Addr(), &net.OpError{Op: "read", Err: cause})
 			if got := s.log.String(); got != "" {
-				s.Errorf("noteRejection(%s) logs %q, want nothing", name, got)
+				s.Errorf("recordRejection(%s) logs %q, want nothing", name, got)
 			}
 		})
 	}

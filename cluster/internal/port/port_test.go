@@ -178,17 +178,17 @@ func TestWhoMayTalk(t *testing.T) {
 				for _, way := range [][2]*testPort{{a, b}, {b, a}} {
 					from, to := way[0], way[1]
 					if err := from.ask(to, 0); (err == nil) != tt.allowed {
-						t.Errorf("ask: %v", err)
+						t.Errorf("ask() = %v, want success %t", err, tt.allowed)
 					}
 					if err := from.gossip(to, ""); (err == nil) != tt.allowed {
-						t.Errorf("gossip: %v", err)
+						t.Errorf("gossip() = %v, want success %t", err, tt.allowed)
 					}
 					if arrived := from.send(to); arrived != tt.allowed && (both || from == a) {
-						t.Errorf("datagram arrived: %v", arrived)
+						t.Errorf("datagram arrived = %t, want %t", arrived, tt.allowed)
 					}
 				}
 				if rejected := a.Counts().Rejected + b.Counts().Rejected; (rejected == 0) != tt.allowed {
-					t.Errorf("%d connections rejected", rejected)
+					t.Errorf("%d connections rejected, want rejections %t", rejected, !tt.allowed)
 				}
 			})
 		})
@@ -277,7 +277,7 @@ func TestTunnel(t *testing.T) {
 		tunnel := func(state Tunnel) {
 			go a.ReceiveTunneled(s.Context(), 2, b.Addr(), state, []byte("news"))
 			if packet := <-a.PacketCh(); string(packet.Buf) != "news" {
-				s.Errorf("received %q", packet.Buf)
+				s.Errorf("PacketCh() delivered %q, want %q", packet.Buf, "news")
 			}
 		}
 		for i, step := range []struct {
@@ -294,8 +294,9 @@ func TestTunnel(t *testing.T) {
 			{func() { b.send(a) }, NoTunnel},
 			{func() { _ = a.gossip(b, NodeName("b", 2)) }, TunnelBothWays},
 		} {
-			if step.happen(); a.TunnelTo(2) != step.want {
-				s.Errorf("step %d: state %d, want %d", i, a.TunnelTo(2), step.want)
+			step.happen()
+			if a.TunnelTo(2) != step.want {
+				s.Errorf("step %d: TunnelTo(2) = %d, want %d", i, a.TunnelTo(2), step.want)
 			}
 		}
 		for _, loss := range []float64{0, 1} {
@@ -306,7 +307,7 @@ func TestTunnel(t *testing.T) {
 				tunnel(TunnelBothWays)
 			}
 			if n := strings.Count(s.log.String(), "allow UDP traffic"); n != int(loss) || n > 0 && !strings.Contains(s.log.String(), "port=7946") {
-				s.Errorf("loss %v, log:\n%s", loss, &s.log)
+				s.Errorf("UDP loss %v: %d warnings, want %d naming the port; log:\n%s", loss, n, int(loss), &s.log)
 			}
 		}
 	})
@@ -332,13 +333,13 @@ func TestGossipStreamsAreLimited(t *testing.T) {
 			return io.Copy(io.Discard, accepted)
 		}
 		if read, err := send(compressed, 100); read != 0 || !errors.Is(err, errGossip) {
-			t.Errorf("compressed: %d bytes, %v", read, err)
+			t.Errorf("reading a compressed stream = %d bytes, %v; want 0, errGossip", read, err)
 		}
 		if read, err := send(1, 2*maxGossip); read > maxGossip || !errors.Is(err, errGossip) {
-			t.Errorf("too long: %d bytes, %v", read, err)
+			t.Errorf("reading an oversized stream = %d bytes, %v; want at most maxGossipBytes, errGossip", read, err)
 		}
 		if read, err := send(1, maxGossip-1); read != maxGossip || !errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "timeout") {
-			t.Errorf("long: %d bytes, %v", read, err)
+			t.Errorf("reading the longest valid stream = %d bytes, %v; want maxGossipBytes and a timeout", read, err)
 		}
 	})
 }
@@ -346,17 +347,17 @@ func TestGossipStreamsAreLimited(t *testing.T) {
 func TestNodeName(t *testing.T) {
 	for _, name := range []string{"a", "a/b", "10.0.0.1:7946"} {
 		if got, id, err := ParseNodeName(NodeName(name, 1<<63)); got != name || id != 1<<63 || err != nil {
-			t.Errorf("%q became %q, %x, %v", name, got, id, err)
+			t.Errorf("ParseNodeName(NodeName(%q, 1<<63)) = %q, %x, %v; want the inputs", name, got, id, err)
 		}
 	}
 	for _, node := range []string{"", "a", "/1", "a/", "a/0", "a/x", "a/11112222333344445"} {
 		if name, id, err := ParseNodeName(node); err == nil {
-			t.Errorf("%q gave %q, %x", node, name, id)
+			t.Errorf("ParseNodeName(%q) = %q, %x; want an error", node, name, id)
 		}
 	}
 }
 
-// The port has one number for TCP and UDP, also if the operating system chooses the number.
+// The port has one number for TCP and UDP, even if the operating system chooses the number.
 func TestOperatingSystem(t *testing.T) {
 	open := func(bind string) (*Port, error) {
 		return Open(Config{Bind: bind, Incarnation: 1 + rand.Uint64N(1000), Secret: ours, Log: slog.New(slog.DiscardHandler), Go: func(_ string, f func()) { go f() }})
@@ -368,7 +369,7 @@ func TestOperatingSystem(t *testing.T) {
 		}
 		number := p.Addr().(*net.TCPAddr).Port
 		if udp := p.datagrams.LocalAddr().(*net.UDPAddr).Port; number == 0 || udp != number {
-			t.Errorf("TCP %d, UDP %d", number, udp)
+			t.Errorf("TCP port = %d, UDP port = %d; want the same nonzero number", number, udp)
 		}
 		if _, err := open(p.Addr().String()); err == nil {
 			t.Error("the port was opened twice")
@@ -377,7 +378,7 @@ func TestOperatingSystem(t *testing.T) {
 	}
 	for _, bind := range []string{"no..name:1", "127.0.0.1:x"} {
 		if _, err := open(bind); err == nil {
-			t.Errorf("%s was opened", bind)
+			t.Errorf("Open(%s) succeeded, want an error", bind)
 		}
 	}
 }
@@ -390,7 +391,7 @@ func TestDeriveKey(t *testing.T) {
 			for _, purpose := range []string{"digests", "hello"} {
 				key := DeriveKey(secret, cluster, purpose)
 				if slices.ContainsFunc(known, func(k []byte) bool { return string(k) == string(key) }) || len(key) != 32 {
-					t.Errorf("%s, %s, %s: not a key of its own", secret, cluster, purpose)
+					t.Errorf("DeriveKey(%q, %q, %q) = %x, want a unique key of 32 bytes", secret, cluster, purpose, key)
 				}
 				known = append(known, key)
 			}
@@ -410,7 +411,7 @@ func TestTimeoutIsNoRejection(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if log := s.log.String(); !strings.Contains(log, "timed out") || strings.Contains(log, "Secret") {
-			s.Errorf("the log is %q", log)
+			s.Errorf("the log is %q, want a timeout that doesn't blame the Secret", log)
 		}
 	})
 }
@@ -427,7 +428,7 @@ func TestRejectionsAreShort(t *testing.T) {
 		_ = tls.Client(raw, &tls.Config{ServerName: "replica", NextProtos: protocols}).Handshake()
 		synctest.Wait()
 		if n := s.log.Len(); n < bounded.MaxText || n > 2*bounded.MaxText {
-			s.Errorf("%d bytes of log: %.300s", n, &s.log)
+			s.Errorf("logged %d bytes, want %d to %d: %.300s", n, bounded.MaxText, 2*bounded.MaxText, &s.log)
 		}
 	})
 }

@@ -85,11 +85,11 @@ func TestCheckTLS(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			faults := CheckTLS(tt.config)
 			if len(faults) != len(tt.want) {
-				t.Fatalf("%v, want %q", faults, tt.want)
+				t.Fatalf("CheckTLS() = %v, want %q", faults, tt.want)
 			}
 			for i, want := range tt.want {
 				if !strings.Contains(faults[i].Error(), want) {
-					t.Errorf("%v, want %q", faults[i], want)
+					t.Errorf("CheckTLS() reports %v, want %q", faults[i], want)
 				}
 			}
 		})
@@ -118,7 +118,7 @@ func TestUserCertificates(t *testing.T) {
 		for _, rejection = range []error{nil, errors.New("not from this rack")} {
 			for _, err := range []error{a.ask(b, 2), b.ask(a, 1), a.gossip(b, ""), b.gossip(a, "")} {
 				if (err == nil) != (rejection == nil) {
-					t.Errorf("%v, want %v", err, rejection)
+					t.Errorf("connecting = %v, want %v", err, rejection)
 				}
 			}
 		}
@@ -130,13 +130,13 @@ func TestUserCertificates(t *testing.T) {
 		} {
 			for _, err := range []error{a.ask(other, 0), other.ask(a, 0), a.gossip(other, ""), other.gossip(a, "")} {
 				if err == nil {
-					t.Errorf("%s: connected", name)
+					t.Errorf("%s: connected, want an error", name)
 				}
 			}
 		}
 		inner.RootCAs = nil
 		if err := b.ask(a, 1); err == nil || !strings.Contains(err.Error(), "RootCAs") {
-			t.Errorf("without authorities: %v", err)
+			t.Errorf("ask() without authorities = %v, want an error about RootCAs", err)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestRevokedCertificate(t *testing.T) {
 			revoked.Store(true)
 			began := time.Now()
 			if _, err := conn.Read(make([]byte, 1)); err == nil || time.Since(began) < maxConnAge/2 || time.Since(began) > maxConnAge {
-				s.Errorf("closed after %v: %v", time.Since(began), err)
+				s.Errorf("Read() = %v after %v, want an error after %v to %v", err, time.Since(began), maxConnAge/2, maxConnAge)
 			}
 			if err := b.ask(a, 1); err == nil {
 				s.Error("connected again")
@@ -194,7 +194,7 @@ func TestPanicInAHandshake(t *testing.T) {
 			good := &tls.Config{Certificates: c.Certificates, RootCAs: pool, ServerName: serverName}
 			a, b := s.open(1, func(config *Config) { config.TLS = c }), s.open(2, func(config *Config) { config.TLS = good })
 			if a.ask(b, 2) == nil || b.ask(a, 1) == nil {
-				s.Errorf("%s: connected", name)
+				s.Errorf("%s: connected, want an error", name)
 			}
 		})
 	}
