@@ -38,18 +38,19 @@ func newAdmin(node *cluster.Node, log *slog.Logger) (http.Handler, error) {
 	})
 }
 
-// unlisted returns a limiter whose rules stay off the admin page, because it has a catalog of its
-// own. The tutorials have twenty rules, which would bury those that a visitor looks for.
+// withOwnCatalog returns a limiter whose rules stay off the admin page, because they are registered
+// in a separate catalog. The twenty rules of the tutorials would bury the rules that a visitor
+// looks for.
 func unlisted(node *cluster.Node) bucket.Limiter {
-	type limiter struct{ bucket.Limiter } // one level deeper, so that the outer catalog hides the node's
+	type limiter struct{ bucket.Limiter } // nested, so that the Catalog below shadows the node's
 	return &struct {
 		limiter
 		catalog.Catalog[*bucket.Rule]
 	}{limiter: limiter{node}}
 }
 
-// adminPage serves the admin page of the first living replica. Before the first visit, the
-// customers use their quotas.
+// adminPage serves the admin page of the first running replica. The first visit charges sample
+// usage to the customers, so that the page has something to show.
 func (d *demo) adminPage() http.Handler {
 	var firstVisit sync.Once
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

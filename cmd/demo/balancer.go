@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// balancerName is the X-Served-By of answers that no replica gave.
+	// balancerName is the X-Served-By value of responses from the balancer itself.
 	balancerName  = "balancer"
 	dashboardPath = "/_shoal/"
-	// maxBody is the longest body of a request in bytes. A replica reads at most as much before
-	// it answers, so the balancer always receives the answer.
+	// maxBody is the maximum size of a request body in bytes. It is small enough for a replica to
+	// drain the body before it answers, so the balancer always receives the answer.
 	maxBody = 128 << 10
 )
 
@@ -28,16 +28,16 @@ type balancer struct {
 	replicas *roundRobin
 }
 
-// newBalancer serves at l. ready decides the answer of /readyz. The replicas know this
-// balancer by the secret. page is served below dashboardPath.
+// newBalancer starts a balancer on l. It adds secret to each proxied request, so that the replicas
+// recognize the balancer. It answers /readyz by calling ready, and serves page under dashboardPath.
 func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, ready func() bool, page http.Handler, log *slog.Logger) *balancer {
 	failures := bounded.Log(log)
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme = "http"
 			r.Out.URL.Host = "replica"             // roundRobin sets the address
-			r.Out.URL.RawQuery = r.In.URL.RawQuery // also if the query is invalid: the replica answers
-			r.SetXForwarded()                      // ReverseProxy has removed the client's own fields
+			r.Out.URL.RawQuery = r.In.URL.RawQuery // pass on even an invalid query
+			r.SetXForwarded()                      // the client's X-Forwarded-* are already removed
 			secret.sign(r.Out.Header)
 		},
 		Transport:    replicas,
@@ -65,7 +65,7 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 	return &balancer{serve(l, handler, log), replicas}
 }
 
-// proxyError answers a request that got no answer from a replica.
+// proxyError returns the handler for requests that no replica answered.
 func proxyError(log *slog.Logger) func(http.ResponseWriter, *http.Request, error) {
 	return func(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set(servedByHeader, balancerName)
@@ -93,7 +93,8 @@ func proxyError(log *slog.Logger) func(http.ResponseWriter, *http.Request, error
 	}
 }
 
-// clientBody marks errors of the client's body, so that they aren't errors of the replica.
+// clientBody wraps errors from reading a request body in clientBodyError, so that they aren't
+// blamed on the replica.
 type clientBody struct{ io.ReadCloser }
 
 type clientBodyError struct{ error }
@@ -108,7 +109,7 @@ func (b clientBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// close waits for the answers to running requests.
+// close stops the balancer, and waits for running requests to finish.
 func (b *balancer) close(ctx context.Context) error {
 	err := b.server.close(ctx)
 	b.replicas.close()

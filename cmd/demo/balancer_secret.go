@@ -12,8 +12,8 @@ import (
 const secretHeader = "X-Demo-Balancer"
 
 // balancerSecret proves to the replicas that a request comes from the demo's own balancer. Only
-// then X-Forwarded-For counts. An address can't prove that, because all clients on this host
-// have the same address as the balancer.
+// then do they trust X-Forwarded-For. The source address is no proof, because all clients on this
+// host have the same address as the balancer.
 type balancerSecret struct {
 	text             credential.Secret
 	direct, balanced httpmw.Key
@@ -27,10 +27,12 @@ func newBalancerSecret() *balancerSecret {
 	}
 }
 
-// sign adds the secret to a request. The balancer has set X-Forwarded-For to the client's address.
+// sign adds the secret to a request's headers. The caller must have set X-Forwarded-For to the
+// client's address.
 func (s *balancerSecret) sign(h http.Header) { h.Set(secretHeader, s.text.Reveal()) }
 
-// client is an httpmw.KeyFunc: the address of the client.
+// clientIP is an httpmw.KeyFunc that returns the client's address. It trusts X-Forwarded-For only
+// if the request carries the secret.
 func (s *balancerSecret) client(r *http.Request) (string, error) {
 	if s.text.Matches(r.Header.Get(secretHeader)) {
 		return s.balanced.Key(r)

@@ -12,8 +12,8 @@ import (
 const (
 	dialTimeout   = 2 * time.Second
 	answerTimeout = maxDuration + 5*time.Second
-	// idleTimeout is shorter than the timeouts of a replica, which might else close a connection
-	// under a request.
+	// idleTimeout is shorter than a replica's own timeouts. Otherwise the replica might close an
+	// idle connection just as the balancer reuses it.
 	idleTimeout = 5 * time.Second
 	// maxIdlePerReplica is high enough for bursts of requests, which would otherwise need new
 	// connections each time.
@@ -38,20 +38,20 @@ func newRoundRobin(addresses []string) *roundRobin {
 			IdleConnTimeout:       idleTimeout,
 			ResponseHeaderTimeout: answerTimeout,
 			ExpectContinueTimeout: time.Second,
-			DisableCompression:    true, // the header Accept-Encoding is the client's
+			DisableCompression:    true, // leave Accept-Encoding as the client sent it
 		},
 	}
 	r.set(addresses)
 	return r
 }
 
-// set changes the replicas for later requests.
+// set replaces the addresses of the replicas that receive future requests.
 func (r *roundRobin) set(addresses []string) { r.addresses.Store(&addresses) }
 
-// RoundTrip implements http.RoundTripper. If no connection is possible, RoundTrip tries all
-// replicas. If a connection breaks before the answer, the replica may have decided the request.
-// Then RoundTrip sends the request once more, but only if the method allows repetitions (RFC 9110
-// section 9.2.2). The client may be charged twice.
+// RoundTrip implements http.RoundTripper. If dialing fails, it tries the other replicas in turn. If
+// a connection breaks before the answer, the replica may have decided the request. Then RoundTrip
+// sends the request once more, but only if it is safe to retry (RFC 9110 section 9.2.2). The client
+// may be charged twice.
 func (r *roundRobin) RoundTrip(request *http.Request) (response *http.Response, err error) {
 	addresses := *r.addresses.Load()
 	if len(addresses) == 0 {
@@ -80,7 +80,7 @@ func (r *roundRobin) RoundTrip(request *http.Request) (response *http.Response, 
 	return response, err
 }
 
-// isDialError reports whether no connection was possible, so the replica got nothing.
+// isDialError reports whether err is a failure to connect, so that the request was never sent.
 func isDialError(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"

@@ -19,7 +19,7 @@ func mysqlFlag(fs *flag.FlagSet) *string {
 		"use the environment variable "+mysqlVariable+" to hide the password from ps")
 }
 
-// chooseMySQL returns the value of the flag, or else of the environment variable. chooseMySQL
+// chooseMySQL returns the data source name from the -mysql flag, or else from the environment. It
 // checks the syntax, but doesn't connect.
 func chooseMySQL(value string, log *slog.Logger) (credential.Secret, error) {
 	dsn, source := credential.New(value), "-mysql"
@@ -33,7 +33,8 @@ func chooseMySQL(value string, log *slog.Logger) (credential.Secret, error) {
 	return dsn, closeAtlas()
 }
 
-// openAtlas returns the list of continents, from a database unless dsn is empty.
+// openAtlas returns a function that lists the continents: from the database at dsn, or from the
+// built-in table if dsn is empty.
 func openAtlas(dsn credential.Secret, log *slog.Logger) (list tutorials.List, closeAtlas func() error, err error) {
 	if dsn.IsZero() {
 		return atlas.Embedded, func() error { return nil }, nil

@@ -17,7 +17,7 @@ type customers struct {
 type customer struct {
 	name  string
 	plan  *bucket.Rule
-	spent int64 // tokens that the customer asks for in spend
+	spent int64 // total tokens that seedUsage requests for the customer
 }
 
 func newCustomers() customers {
@@ -26,7 +26,8 @@ func newCustomers() customers {
 	return customers{free, gold, []customer{{"acme", free, 1200}, {"globex", gold, 86400}, {"initech", free, 360}, {"umbrella", gold, 12600}}}
 }
 
-// route charges the customer in the query. Everybody else has the free plan.
+// handler serves /quota. It charges the customer named in the query; unknown customers get the free
+// plan.
 func (c customers) route(limiter bucket.Limiter) http.Handler {
 	name := func(r *http.Request) (string, error) { return r.URL.Query().Get("customer"), nil }
 	plan := func(r *http.Request) *bucket.Rule {
@@ -40,8 +41,8 @@ func (c customers) route(limiter bucket.Limiter) http.Handler {
 	return httpmw.New(limiter, httpmw.KeyFunc(name)).RuleBy(plan).Wrap(http.HandlerFunc(resource))
 }
 
-// spend sends the requests of some weeks to all replicas, so that the admin page has something to
-// show.
+// seedUsage charges a few weeks' worth of requests, spread over the replicas, so that the admin
+// page has something to show.
 func (c customers) spend(ctx context.Context, replicas []*replica) error {
 	const requests = 24
 	for _, one := range c.all {

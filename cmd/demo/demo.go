@@ -22,12 +22,12 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// demoConfig has the flags of the command without a name.
+// demoConfig holds the flags of "demo" without a subcommand.
 type demoConfig struct {
 	replicas int
-	listen   string            // of the load balancer; replica i has the i-th port after that, or any port after port 0
-	fallback string            // replaces listen if that fails; "" if the user has chosen listen
-	mysql    credential.Secret // see replicaConfig
+	listen   string            // the balancer's address; unless its port is 0, replica i uses port+i
+	fallback string            // address to use if listen is unavailable; "" if -listen was given
+	mysql    credential.Secret // data source name; zero for the built-in table of continents
 	distance time.Duration     // the round trip between the zones
 	timeout  time.Duration     // cluster.Config.RequestTimeout
 	log      *slog.Logger
@@ -37,27 +37,27 @@ type demoConfig struct {
 // machine. A busy replica must not look like a crashed replica.
 const defaultTimeout = 500 * time.Millisecond
 
-// demo has several replicas and a load balancer in one process.
+// demo runs several replicas and a load balancer in one process.
 type demo struct {
 	config     demoConfig
 	secret     *balancerSecret
 	net        *cutnet.Net
 	balancer   *balancer
 	dashboard  *dashboard.Dashboard
-	host       string // of all ports for clients
-	port       int    // of the load balancer, or 0 for any
+	host       string // IP address on which the balancer and the replicas serve clients
+	port       int    // the balancer's port, or 0 if all ports are ephemeral
 	began      time.Time
-	background sync.WaitGroup // for replicas that start or end
+	background sync.WaitGroup // goroutines that wait for a replica to start or stop
 
 	startMu sync.Mutex // held while a replica starts
-	closed  bool       // no replica may start
+	closed  bool       // set by close; prevents further starts
 
 	mu       sync.Mutex
-	replicas []*replica // living, by number
+	replicas []*replica // live replicas, sorted by number
 	leaving  []*replica
 }
 
-// startDemo starts the replicas and the load balancer. After an error nothing runs.
+// startDemo starts the replicas and the load balancer. On error it leaves nothing running.
 func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	listeners, err := listenAll(c.listen, 1+c.replicas)
 	if err != nil && c.fallback != "" {
@@ -90,7 +90,7 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	return d, nil
 }
 
-// start starts a replica that accepts clients at l. After an error l is closed.
+// start starts a replica that serves clients on l. On error it closes l.
 func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica, error) {
 	name := replicaName(number)
 	host := d.net.Host(name, zoneName(number))
@@ -122,7 +122,8 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 	return r, nil
 }
 
-// seeds returns the gossip addresses of all replicas on the same side of a network split.
+// seeds returns the gossip addresses of the live replicas that the named replica can reach: during
+// a network split, only those on its side.
 func (d *demo) seeds(name string) (seeds []string) {
 	for _, r := range d.living() {
 		if d.net.Side(r.node.Status().Name) == d.net.Side(name) {
@@ -132,14 +133,15 @@ func (d *demo) seeds(name string) (seeds []string) {
 	return seeds
 }
 
-// living returns the replicas that are not being stopped, by number.
+// liveReplicas returns the replicas that were neither stopped nor killed, sorted by number.
 func (d *demo) living() []*replica {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.replicas)
 }
 
-// listenAll opens the given port and the n-1 ports after that.
+// listenAll listens on n consecutive ports starting at address, or on n ephemeral ports if the port
+// of address is 0.
 func listenAll(address string, n int) ([]net.Listener, error) {
 	host, text, err1 := net.SplitHostPort(address)
 	port, err2 := strconv.Atoi(text)
@@ -207,8 +209,8 @@ Press Ctrl-C to end the demo.
 `, front)
 }
 
-// close ends all parts. First the servers answer their running requests. Then all nodes leave at
-// the same time, since no replica stays that could take the partitions.
+// close shuts the demo down. First the servers finish their running requests. Then all nodes leave
+// at the same time, since no replica remains to take over the partitions.
 func (d *demo) close(ctx context.Context) error {
 	if d.dashboard != nil {
 		d.dashboard.Close()

@@ -53,13 +53,14 @@ func (d *demo) Start(ctx context.Context, name string) (string, error) {
 		return "", err
 	}
 	d.background.Go(func() {
-		_ = r.waitReady(context.Background()) // returns an error if the replica ends before
+		_ = r.waitReady(context.Background()) // fails only if the replica stops first
 		d.updateBalancer()
 	})
 	return r.node.Status().Name, nil
 }
 
-// freeNumber returns the number of a name, or without a name the lowest free number.
+// freeNumber returns the number for a new replica: the number in name, or the lowest unused number
+// if name is empty. It fails if the number is in use.
 func (d *demo) freeNumber(name string) (int, error) {
 	used := map[int]bool{}
 	for _, r := range d.Replicas() {
@@ -90,7 +91,8 @@ func zoneName(number int) string {
 	return "zone-b"
 }
 
-// listen opens the port of a replica for clients, or any port if that port is in use.
+// listen opens the client port of a replica. It falls back to an ephemeral port if the usual port
+// is in use.
 func (d *demo) listen(number int) (net.Listener, error) {
 	if d.port != 0 && d.port+number <= maxPort {
 		l, err := net.Listen("tcp", net.JoinHostPort(d.host, strconv.Itoa(d.port+number)))
@@ -139,7 +141,8 @@ func (d *demo) Kill(names ...string) error {
 	return nil
 }
 
-// remove takes replicas from the living replicas: all that are named, or none after an error.
+// remove removes the named replicas from d.replicas, and marks them as leaving if graceful is set,
+// or else as killed. On error it removes none.
 func (d *demo) remove(names []string, leaves bool) (removed []*replica, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -160,8 +163,8 @@ func (d *demo) remove(names []string, leaves bool) (removed []*replica, err erro
 		d.leaving = append(d.leaving, removed...)
 		return removed, nil
 	}
-	// Under the lock, because the dashboard shows a replica as stopped if it is gone and not
-	// killed.
+	// Set killed while holding the lock. Otherwise the dashboard could find a replica gone but not
+	// yet killed, and show it as stopped.
 	for _, r := range removed {
 		r.killed.Store(true)
 	}

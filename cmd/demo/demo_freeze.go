@@ -32,12 +32,12 @@ func (d *demo) Freeze(name string) (thaw func(), err error) {
 	}, nil
 }
 
-// running returns the living replicas that aren't frozen.
+// runningReplicas returns the live replicas that aren't frozen.
 func (d *demo) running() []*replica {
 	return slices.DeleteFunc(d.living(), func(r *replica) bool { return r.host.IsFrozen() })
 }
 
-// freezable lets the requests of a handler wait while the clock is paused. c may be nil.
+// freezable wraps next so that requests block while the clock is paused. c may be nil.
 func freezable(c *clock.Clock, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		clock.Hold(clock.With(r.Context(), c))

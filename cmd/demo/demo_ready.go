@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// formTimeout is the longest time until the replicas are one cluster. About 0.7 s is normal.
+	// readyTimeout limits the wait for the replicas to form a cluster. About 0.7 s is normal.
 	formTimeout = 30 * time.Second
 	maxProbes   = 10_000
 )
@@ -40,7 +40,8 @@ func (d *demo) settled() bool {
 	return answerEachOther(replicas)
 }
 
-// answerEachOther asks every replica about a key of every owner.
+// canReachEachOther reports whether every replica gets an answer from every owner. It peeks at one
+// key per owner.
 func answerEachOther(replicas []*replica) bool {
 	rule := bucket.MustRule("probe", "1/second")
 	for _, key := range keyOfEachOwner(replicas, rule) {

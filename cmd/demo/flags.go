@@ -134,7 +134,7 @@ func verboseFlag(fs *flag.FlagSet) *bool {
 	return fs.Bool("v", false, "write a log to standard error")
 }
 
-// parse parses a command line. Help goes to stdout, and errors are only returned.
+// parse parses a command line. It prints help to stdout, and returns errors without printing them.
 func parse(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) error {
 	fs.SetOutput(io.Discard)
 	fs.Usage = func() {}
@@ -152,7 +152,8 @@ func parse(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) erro
 	return nil
 }
 
-// explain replaces "parse error" in an error of package flag by the form of a correct value.
+// explainFlagError replaces the flag package's bare "parse error" with a description of the
+// expected value.
 func explain(fs *flag.FlagSet, err error) error {
 	text, found := strings.CutSuffix(err.Error(), ": parse error")
 	if !found {
@@ -170,7 +171,7 @@ func explain(fs *flag.FlagSet, err error) error {
 	return fmt.Errorf("%s: must be %s", text, form)
 }
 
-// newLog returns a log of errors, or with verbose of all events.
+// newLog returns a logger for errors only, or from level Info up if verbose is set.
 func newLog(w io.Writer, verbose bool) *slog.Logger {
 	level := slog.LevelError
 	if verbose {

@@ -21,7 +21,7 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 
 const maxPort = 1<<16 - 1
 
-// checkAddress returns the port of a host:port.
+// parsePort validates a host:port address and returns its port.
 func checkAddress(address string) (int, error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -34,7 +34,8 @@ func checkAddress(address string) (int, error) {
 	return int(n), nil
 }
 
-// listen opens the port that a flag gives to a part of the program.
+// listen opens a TCP listener at address. For error messages, flag names the flag that set the
+// address, and component names the part of the program that needs it.
 func listen(flag, user, address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if errno.Is(err, syscall.EADDRINUSE) {
@@ -47,7 +48,7 @@ func listen(flag, user, address string) (net.Listener, error) {
 	return l, nil
 }
 
-// list splits s at commas and spaces, and leaves out empty parts.
+// splitList splits s at commas and spaces, and leaves out empty parts.
 func list(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
 }
@@ -68,8 +69,8 @@ func parsePrefixes(texts []string) ([]netip.Prefix, error) {
 	return prefixes, nil
 }
 
-// checkCluster checks a configuration without opening sockets or reading snapshots. So a wrong flag
-// is a usageError, and a port in use isn't.
+// checkCluster validates c without opening sockets or reading snapshots. That separates invalid
+// flags, which are usageErrors, from later failures such as a port in use.
 func checkCluster(c cluster.Config) error {
 	c.Network, c.Snapshots = noNetwork{}, nil
 	node, err := cluster.Start(context.Background(), c)
@@ -82,7 +83,7 @@ func checkCluster(c cluster.Config) error {
 	return usageError{errors.New(replaceFields(err.Error()))}
 }
 
-// replaceFields replaces the names of fields in an error of cluster.Start by the names of flags.
+// fieldsToFlags rewrites an error text of cluster.Start to name flags instead of Config fields.
 func replaceFields(text string) string {
 	return strings.NewReplacer(
 		"cluster: Config.Name:", "-name:",

@@ -77,7 +77,8 @@ func parseTarget(text string, anyHost bool) (*url.URL, error) {
 	return u, nil
 }
 
-// checkRoute checks whether the route, the keys and the limit fit together.
+// checkRoute checks that -route, -keys and -limit are consistent, and parses the limit into
+// c.Limits.
 func checkRoute(c *load.Config) (err error) {
 	switch {
 	case !strings.HasPrefix(c.Route, "/"):

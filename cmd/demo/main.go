@@ -6,13 +6,13 @@
 //	go run ./cmd/demo load       sends load, and checks that the server keeps the limit
 //	go run ./cmd/demo -h         lists all flags
 //
-// Each replica has a cluster.Node with its own sockets, as in production: replicas find each
-// other by gossip, and ask each other over gRPC. The first command only keeps all replicas in
-// one process. So the dashboard at /_shoal/ of the load balancer can start, stop, freeze, kill and
-// split them, or kill one of their two zones. The load balancer sends each request to the next
-// replica. The header X-Served-By names the replica that answered. With -distance 100ms the zones
-// are as far apart as two regions. The admin page is at /_shoal/admin/, for visitors from this
-// host.
+// Each replica has a cluster.Node with its own sockets, as in production: replicas find each other
+// by gossip, and ask each other over gRPC. The first command differs only in running all replicas
+// in one process, so that the dashboard at /_shoal/ of the load balancer can start, stop, freeze,
+// kill and split them, or kill one of their two zones. The load balancer sends each request to the
+// next replica. The header X-Served-By names the replica that answered. With -distance 100ms the
+// zones are as far apart as two regions. The admin page is at /_shoal/admin/, for visitors from
+// this host.
 //
 // # Routes
 //
@@ -66,7 +66,7 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run runs a command until its end, or until ctx is done, and returns the exit code.
+// run runs a command until it finishes or ctx is done, and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	var usage usageError
 	switch err := runCommand(ctx, args, stdout, stderr); {
@@ -81,7 +81,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 }
 
-// oneLine returns the text of an error that may have several lines.
+// oneLine returns the text of err with its lines joined by semicolons.
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
 func runCommand(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -137,16 +137,17 @@ func serveUntilDone(ctx context.Context, s service, stdout io.Writer) error {
 	return errors.Join(err, s.close(closing))
 }
 
-// closeTimeout is the longest time for close: the longest linger, the longest request, and 10 s for
-// cluster.Node.Close.
+// closeTimeout limits the shutdown. It allows for the longest linger, the longest request, and 10 s
+// for cluster.Node.Close.
 const closeTimeout = maxLinger + drainTimeout + 10*time.Second
 
-// closeContext returns a context for close. ctx may be done.
+// closeContext returns a context for the shutdown. It expires after closeTimeout, and ignores the
+// cancellation of ctx.
 func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 }
 
-// poll calls done every few milliseconds until the result is true.
+// poll calls done every few milliseconds until it returns true or ctx ends.
 func poll(ctx context.Context, done func() bool) error {
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()

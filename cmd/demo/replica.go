@@ -18,13 +18,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// replicaConfig has the flags of "demo replica".
+// replicaConfig holds the flags of "demo replica".
 type replicaConfig struct {
 	http    string            // host:port for clients
-	Cluster cluster.Config    // exported, or package fmt would print its secret
-	client  httpmw.Key        // the key of a client
+	Cluster cluster.Config    // exported, because fmt would otherwise print its secret
+	client  httpmw.Key        // identifies the client of a request
 	linger  time.Duration     // how long to serve after the replica is no longer ready
-	mysql   credential.Secret // the data source of the continents, or zero for a table in the program
+	mysql   credential.Secret // data source name; zero for the built-in table of continents
 	log     *slog.Logger
 }
 
@@ -32,13 +32,13 @@ type replicaConfig struct {
 type replica struct {
 	node       *cluster.Node
 	server     *server
-	admin      http.Handler // only the load balancer serves it
-	closing    atomic.Bool  // no longer ready
+	admin      http.Handler // admin page; served only through the load balancer
+	closing    atomic.Bool  // set when the shutdown begins; makes /readyz fail
 	linger     time.Duration
 	log        *slog.Logger
 	closeAtlas func() error
 
-	// Only replicas of the command without a name have these fields.
+	// These fields are set only when all replicas run in one process, not by "demo replica".
 	host   *cutnet.Host
 	clock  *clock.Clock
 	number int
@@ -54,7 +54,7 @@ func startReplica(ctx context.Context, c replicaConfig) (*replica, error) {
 	return startReplicaOn(ctx, l, c)
 }
 
-// startReplicaOn accepts clients at l. After an error l is closed.
+// startReplicaOn starts a replica that serves clients on l. On error it closes l.
 func startReplicaOn(ctx context.Context, l net.Listener, c replicaConfig) (*replica, error) {
 	continents, closeAtlas, err := openAtlas(c.mysql, c.log)
 	if err != nil {
@@ -95,8 +95,9 @@ func (r *replica) printReady(w io.Writer) {
 	fmt.Fprintf(w, "ready: %s, owns %d of 1024 partitions\n", count(len(s.Members), "replica"), s.Ownership.Owned)
 }
 
-// close ends the replica in three steps: the replica is no longer ready and load balancers
-// notice; running requests end; the node hands its partitions over and leaves the cluster.
+// close shuts the replica down in three steps. It reports not ready and lingers, so that load
+// balancers notice. It waits for running requests. Then the node hands its partitions over and
+// leaves the cluster.
 func (r *replica) close(ctx context.Context) error {
 	r.closing.Store(true)
 	sleep(ctx, r.linger)
@@ -105,17 +106,17 @@ func (r *replica) close(ctx context.Context) error {
 	return err
 }
 
-// closeServer waits for the answers to running requests.
+// closeServer stops the HTTP server, waits for running requests, and closes the database.
 func (r *replica) closeServer(ctx context.Context) error {
 	return errors.Join(r.server.close(ctx), r.closeAtlas())
 }
 
-// closeNode leaves the cluster. The node logs an error: if all replicas end at the same time, no
-// replica can take the partitions.
+// closeNode leaves the cluster. It ignores the error, which the node logs itself: when all replicas
+// stop at once, none is left to take over the partitions.
 func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close() }
 
-// cutOff ends the replica for the cluster like kill -9: its sockets close at once, and no replica
-// hears a leave message. Call release afterwards.
+// cutOff simulates kill -9: the node's sockets close at once, so no peer receives a leave message.
+// Call release afterwards.
 func (r *replica) cutOff() {
 	r.closing.Store(true)
 	r.host.Kill()
@@ -129,7 +130,7 @@ func (r *replica) release() {
 	_ = r.node.Close() // frees the memory
 }
 
-// count returns "1 replica" or "3 replicas".
+// pluralize formats a count with its noun, as in "1 replica" or "3 replicas".
 func count(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	defaultDuration = 500 * time.Millisecond // of a slow request
+	defaultDuration = 500 * time.Millisecond // used if the ms parameter is missing
 	maxDuration     = 10 * time.Second
 )
 
-// slow answers after the number of milliseconds in the parameter ms.
+// slowHandler serves /slow, which answers after the number of milliseconds in the ms parameter.
 func slow(limits *httpmw.Limits) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		query, err := url.ParseQuery(r.URL.RawQuery)
@@ -36,12 +36,12 @@ func slow(limits *httpmw.Limits) http.Handler {
 	})
 }
 
-// user returns the parameter user as the key, or else the client. A real service must not trust
-// such a parameter.
+// userKey keys requests by their user parameter, or by client if the parameter is missing. A real
+// service must not trust such a parameter.
 func user(client httpmw.Key) httpmw.KeyFunc {
 	return func(r *http.Request) (string, error) {
 		if name := r.URL.Query().Get("user"); name != "" {
-			return "user " + name, nil // no address begins with "user "
+			return "user " + name, nil // the prefix avoids collisions with IP addresses
 		}
 		return client.Key(r)
 	}

@@ -132,7 +132,7 @@ func TestSleep(t *testing.T) {
 	})
 }
 
-// The keys of users and addresses differ, also if a user is named like an address.
+// The keys of users and addresses differ, even if a user is named like an address.
 func TestUser(t *testing.T) {
 	t.Parallel()
 	key := user(httpmw.ClientIP())

@@ -21,8 +21,8 @@ type clusterView struct {
 
 type clusterMember struct {
 	Name       string `json:"name"`
-	Address    string `json:"address"`    // for requests of other replicas
-	Partitions int    `json:"partitions"` // that are assigned to the member
+	Address    string `json:"address"`    // host:port at which other replicas reach the member
+	Partitions int    `json:"partitions"` // number of partitions assigned to the member
 }
 
 func members(node *cluster.Node) http.HandlerFunc {
@@ -36,7 +36,8 @@ func members(node *cluster.Node) http.HandlerFunc {
 	}
 }
 
-// metrics has a registry for each replica, because one process can have several.
+// metricsHandler serves /metrics. Each replica gets its own registry, because one process can run
+// several replicas.
 func metrics(node *cluster.Node) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prom.New(node))

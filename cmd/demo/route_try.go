@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// try decides a request under a limit that the request itself contains. The parameters are in
-// the query or in a form:
+// tryHandler serves /try, which decides a request under a limit that the request itself specifies.
+// The parameters are in the query or in a form:
 //
 //	limit  the text of a rule, as in bucket.ParseRule; required
 //	key    default "demo"
@@ -24,7 +24,7 @@ type decision struct {
 	Allowed    bool     `json:"allowed"`
 	Limit      string   `json:"limit"` // see bucket.Decision.Limit
 	Remaining  int64    `json:"remaining"`
-	RetryAfter *float64 `json:"retry_after"` // null if unknown, or if no time is long enough
+	RetryAfter *float64 `json:"retry_after"` // null if unknown, or if no retry can succeed
 	ResetAfter *float64 `json:"reset_after"` // null if unknown
 	Delay      *float64 `json:"delay"`
 	Degraded   bool     `json:"degraded"`
@@ -64,7 +64,7 @@ func (t try) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		WouldDeny:  d.WouldDeny,
 		Owner:      t.node.Locate(f.rule, f.key).Assigned,
 	}
-	if d.Limit.Algorithm == bucket.Concurrent { // the end of running requests is unknown
+	if d.Limit.Algorithm == bucket.Concurrent { // nobody knows when a slot will be free
 		answer.RetryAfter, answer.ResetAfter = nil, nil
 	}
 	writeJSON(w, "application/json", status, answer)
@@ -79,7 +79,8 @@ func (t try) decide(ctx context.Context, f tryForm) (release func(), d bucket.De
 	return func() {}, d, err
 }
 
-// seconds rounds up to a millisecond, so that a client never comes back too early.
+// seconds converts d to seconds, or to nil for bucket.Never. It rounds up to a millisecond, so that
+// a client never retries too early.
 func seconds(d time.Duration) *float64 {
 	if d == bucket.Never {
 		return nil

@@ -20,12 +20,12 @@ const (
 	maxRuleName = 200
 )
 
-// tryForm has the parameters of /try.
+// tryForm holds the parameters of /try.
 type tryForm struct {
 	rule     *bucket.Rule
 	key      string
 	cost     int64
-	duration time.Duration // 0 without a concurrency limit
+	duration time.Duration // how long to hold the slot; 0 without a concurrency limit
 }
 
 // parseTry reads the parameters. An error begins with the name of the parameter.
@@ -55,8 +55,8 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	return f, err
 }
 
-// tryRule makes a rule whose name is the text of the rule, so that different limits of a key
-// have different buckets.
+// tryRule parses text into a rule that is named after its limits, so that different limits for one
+// key use different buckets.
 func tryRule(text string) (*bucket.Rule, error) {
 	const prefix = "/try"
 	r, err := bucket.ParseRule(prefix, text)

@@ -160,7 +160,7 @@ func TestTryParameters(t *testing.T) {
 	}
 }
 
-// Different limits have different rule names, also if the text of the limits is long.
+// Different limits have different rule names, even if the text of the limits is long.
 func TestTryRule(t *testing.T) {
 	t.Parallel()
 	r, err := tryRule(" 10/60 seconds ,5 PER hour")

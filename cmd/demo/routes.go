@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// newRoutes returns the handler of a replica. client is the key of a client, and ready decides
-// the answer of /readyz.
+// newRoutes returns the handler of a replica. client identifies the client of a request, and
+// /readyz reports the result of ready.
 func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, continents tutorials.List, log *slog.Logger) http.Handler {
 	limits := httpmw.New(node, client)
 	test := limits.Rule("/resource/test", "1 per 10 second")
@@ -44,7 +44,8 @@ func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, contine
 	return servedBy(node.Status().Name, all)
 }
 
-// maxReadyWait is longer than the start of a replica, even of the first one.
+// maxReadyWait limits how long a request waits for the node to become ready. Even the first replica
+// of a cluster starts faster.
 const maxReadyWait = 5 * time.Second
 
 // whenReady holds requests back until the node is ready. A load balancer may send some before its
@@ -105,7 +106,7 @@ func hello(w http.ResponseWriter, _ *http.Request) {
 
 func resource(w http.ResponseWriter, r *http.Request) {
 	method := r.Method
-	if method == http.MethodHead { // http.ServeMux uses the route of GET
+	if method == http.MethodHead { // http.ServeMux routes HEAD to the GET handler
 		method = http.MethodGet
 	}
 	writeMessage(w, "This was a "+method)
@@ -117,7 +118,7 @@ func writeMessage(w http.ResponseWriter, text string) {
 	}{text})
 }
 
-// writeJSON writes a value that can always be encoded.
+// writeJSON responds with v as JSON, or with status 500 if v can't be encoded.
 func writeJSON(w http.ResponseWriter, contentType string, status int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {

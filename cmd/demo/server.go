@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// drainTimeout is the time for the running requests at the end. net/http closes new connections
-// without a request after 5 s.
+// drainTimeout limits the wait for running requests at shutdown. It also covers the 5 s that
+// net/http waits for a new connection's first request.
 const drainTimeout = maxDuration + time.Second
 
 // server is an HTTP server with one listener.
@@ -36,7 +36,7 @@ func serve(l net.Listener, h http.Handler, log *slog.Logger) *server {
 	return s
 }
 
-// close waits for the answers to running requests.
+// close stops the server, and waits up to drainTimeout for running requests to finish.
 func (s *server) close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()

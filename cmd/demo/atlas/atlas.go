@@ -5,9 +5,9 @@
 //	db, err := atlas.Open("user:password@tcp(127.0.0.1:3306)/world", log)
 //	names, err = db.List(ctx)
 //
-// The database is MySQL or MariaDB. The file continents.sql makes the table. Open doesn't
-// connect, so a replica starts without the database. Each List is a query, and returns an error
-// after 2 s. No error and no log message has the password.
+// The database is MySQL or MariaDB. The file continents.sql creates the table. Open doesn't
+// connect, so a replica starts without the database. Each call of List runs a query, which times
+// out after 2 s. Errors and log messages never contain the password.
 //
 // No other package imports the MySQL driver, so programs that embed Shoal don't get the driver.
 // TestEmbed in test/docs checks this.
@@ -41,10 +41,11 @@ func Embedded(context.Context) ([]string, error) {
 	return []string{"Africa", "Antarctica", "Asia", "Europe", "North America", "Oceania", "South America"}, nil
 }
 
-// Database is a MySQL or MariaDB with the continents. A Database is safe for concurrent use.
+// Database is a MySQL or MariaDB database that lists the continents. A Database is safe for
+// concurrent use.
 type Database struct{ db *sql.DB }
 
-// Open returns a Database. dsn has the form of the driver, such as
+// Open returns a Database. dsn is in the driver's format, such as
 // "user:password@tcp(127.0.0.1:3306)/world" or "user@unix(/run/mysqld.sock)/world". Open checks
 // only the syntax. log receives the driver's messages.
 func Open(dsn string, log *slog.Logger) (*Database, error) {

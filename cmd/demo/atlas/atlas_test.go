@@ -60,7 +60,7 @@ func TestUnreachableDatabase(t *testing.T) {
 	}
 }
 
-// List returns at the end of the context, also if the database never answers.
+// List returns at the end of the context, even if the database never answers.
 func TestSilentDatabase(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

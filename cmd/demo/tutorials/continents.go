@@ -22,9 +22,9 @@ const Password = "EXAMPLE_PASSWORD"
 // concurrent use.
 type List func(ctx context.Context) ([]string, error)
 
-// Continents is the API of the guide to http.server with Redis. Each user may read the continents
-// 5 times in 60 s, counted from the first request. The path and the query play no part. If list
-// returns an error, the status is 503, and log has the error.
+// Continents is the API of the guide to http.server with Redis. Each user may read the continents 5
+// times in 60 s, counted from the first request. The path and the query are ignored. If list
+// returns an error, the status is 503, and the error is logged.
 //
 // Difference: the guide sends the status 200 to denied users. It counts under the plain name and
 // password, accepts every password, and admits too many simultaneous requests. Here the status is
@@ -38,7 +38,7 @@ func Continents(l bucket.Limiter, list List, log *slog.Logger) http.Handler {
 func writeWait(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	wait, known := why.RetryAfter()
-	if !known { // the limiter has returned an error
+	if !known { // the limiter returned an error
 		_, _ = io.WriteString(w, "The limit can't be checked at the moment.\r\n")
 		return
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Snippet is a service with the decorators of Armin Ronacher's snippet for Flask and Redis. Each
-// limit allows 4 requests in a minute of the clock. The headers X-RateLimit-* show the limit.
+// limit allows 4 requests per clock minute. The headers X-RateLimit-* show the limit.
 //
 //	GET  /rate-limited  for each route and client, with the headers
 //	GET  /silent        the same without the headers

@@ -26,8 +26,8 @@ import (
 //	GET  /notation/2   5/second;60 per minute;2500 per hour
 //	GET  /notation/3   50/day, 250/7days
 //
-// Difference: a denied request gets a problem document, and the RateLimit headers. The service
-// Tutorial has Flask's page.
+// Difference: a denied request gets a problem document, and the RateLimit headers. See Tutorial for
+// how to send Flask's error page instead.
 func Tour(l bucket.Limiter, client httpmw.Key) http.Handler {
 	limits := httpmw.New(l, client)
 	mux := http.NewServeMux()

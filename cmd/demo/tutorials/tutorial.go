@@ -45,8 +45,8 @@ func flaskMessage(_ *http.Request, why httpmw.Refusal) string {
 	return strings.TrimSuffix(why.Decision.Limit.String(), " fixed")
 }
 
-// preferHTML changes the header Accept of clients that accept every type, such as curl. Flask
-// sends HTML to them.
+// preferHTML sets Accept to text/html for clients that accept any type, such as curl, because Flask
+// sends them HTML.
 func preferHTML(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if accept := r.Header.Get("Accept"); accept == "" || accept == "*/*" {

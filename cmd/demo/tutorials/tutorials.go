@@ -1,5 +1,5 @@
-// Package tutorials has the example services of four tutorials on rate limiting, as HTTP handlers.
-// Any number of replicas can serve them together.
+// Package tutorials implements the example services of four tutorials on rate limiting, as HTTP
+// handlers. Any number of replicas can serve them together.
 //
 //	Tutorial    Flask-Limiter with memcached, behind several workers
 //	Tour        the features of Flask-Limiter
@@ -21,8 +21,9 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// New returns all services, below the paths /tutorial, /tour, /snippet and /continents. client is
-// the key of a client, list returns the continents, and log receives the errors of list.
+// New returns all services, below the paths /tutorial, /tour, /snippet and /continents. client
+// identifies the client of a request, list returns the continents, and log receives the errors of
+// list.
 func New(l bucket.Limiter, client httpmw.Key, list List, log *slog.Logger) http.Handler {
 	continents := Continents(l, list, log)
 	mux := http.NewServeMux()

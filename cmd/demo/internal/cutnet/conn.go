@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// conn is one end of a TCP connection. During a split between the ends, nothing can be read.
+// conn is one end of a TCP connection. Reads block while a split separates the ends.
 type conn struct {
 	net.Conn
 	host   *Host
@@ -15,17 +15,17 @@ type conn struct {
 	once   sync.Once
 	closed chan struct{}
 
-	underWay chan segment // nil if the Net has no distances
+	underWay chan segment // delayed writes; nil if the Net simulates no latency
 
 	readMu sync.Mutex
-	unread []byte // received from the operating system, and not read by the node yet
+	unread []byte // bytes read from the socket but not yet returned by Read
 
 	mu       sync.Mutex
-	deadline time.Time     // for reading
+	deadline time.Time     // read deadline
 	moved    chan struct{} // closed, and replaced, when the deadline changes
 }
 
-// newConn registers a connection of the host.
+// newConn wraps c, and registers it so that Kill closes it.
 func (h *Host) newConn(c net.Conn) (net.Conn, error) {
 	if err := h.add(c); err != nil {
 		return nil, err
@@ -38,8 +38,8 @@ func (h *Host) newConn(c net.Conn) (net.Conn, error) {
 	return wrapped, nil
 }
 
-// Read implements net.Conn. During a split, Read keeps received bytes, and also the end of the
-// connection, until the split is over.
+// Read implements net.Conn. During a split, it withholds received bytes, and even EOF, until the
+// split heals.
 func (c *conn) Read(b []byte) (int, error) {
 	defer c.host.hold()
 	c.readMu.Lock()
@@ -59,8 +59,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// waitForHeal waits until no split separates the ends, and returns err. If the deadline passes
-// or the connection is closed in the meantime, waitForHeal returns another error.
+// waitForHeal waits until no split separates the ends, and returns err. If the deadline passes or
+// the connection is closed in the meantime, it returns os.ErrDeadlineExceeded or net.ErrClosed
+// instead.
 func (c *conn) waitForHeal(err error) error {
 	for {
 		separated, changed := c.host.net.separated(c.host.name, c.remote)
@@ -109,7 +110,7 @@ func (c *conn) moveDeadline(t time.Time) {
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	c.host.hold() // the timers of a frozen node still fire
+	c.host.hold() // a frozen node's timers still fire, and may call Close
 	c.once.Do(func() {
 		close(c.closed)
 		c.host.remove(c.Conn)

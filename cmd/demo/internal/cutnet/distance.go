@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// delay returns the time that bytes take from a host to an address.
+// delay returns the one-way latency from a host to an address.
 func (n *Net) delay(host, address string) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -17,13 +17,13 @@ func (n *Net) delay(host, address string) time.Duration {
 	return n.roundTrip / 2
 }
 
-// segment is the argument of one Write.
+// segment holds the data of one Write, and the time at which to deliver it.
 type segment struct {
 	data []byte
 	due  time.Time
 }
 
-// window is the number of segments that can be under way in one connection.
+// maxInFlight is the maximum number of delayed segments per connection.
 const window = 1024
 
 // Write implements net.Conn.

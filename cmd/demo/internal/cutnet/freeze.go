@@ -1,7 +1,7 @@
 package cutnet
 
-// Freeze makes the host's calls on its sockets wait until Thaw or Kill. As for a stopped process,
-// the operating system still accepts connections, keeps them open, and queues what arrives.
+// Freeze blocks the host's socket calls until Thaw or Kill. As with a stopped process, the
+// operating system still accepts connections, keeps them open, and queues what arrives.
 func (h *Host) Freeze() { h.thawed.CompareAndSwap(nil, new(make(chan struct{}))) }
 
 // Thaw ends a freeze, if there is one.
@@ -14,7 +14,7 @@ func (h *Host) Thaw() {
 // IsFrozen reports whether the host is between Freeze and Thaw.
 func (h *Host) IsFrozen() bool { return h.thawed.Load() != nil }
 
-// hold waits while the host is frozen.
+// waitForThaw blocks while the host is frozen. Kill also unblocks it.
 func (h *Host) hold() {
 	if thawed := h.thawed.Load(); thawed != nil {
 		select {

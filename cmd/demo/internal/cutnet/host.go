@@ -16,11 +16,11 @@ type Host struct {
 	thawed atomic.Pointer[chan struct{}] // closed by Thaw; nil unless the host is frozen
 
 	mu      sync.Mutex
-	sockets map[io.Closer]bool // nil after Kill
+	sockets map[io.Closer]bool // open sockets; nil after Kill
 	killed  chan struct{}      // closed by Kill
 }
 
-// Host returns a host. No other living host may have the name.
+// Host adds a host to the network. The name must be unique among live hosts.
 func (n *Net) Host(name, zone string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -45,7 +45,8 @@ func (h *Host) Kill() {
 	}
 }
 
-// add registers a socket for Kill. After Kill, add closes the socket and returns an error.
+// track registers a socket so that Kill closes it. If the host was already killed, track closes the
+// socket and returns an error.
 func (h *Host) add(s io.Closer) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,7 +64,7 @@ func (h *Host) remove(s io.Closer) {
 	delete(h.sockets, s)
 }
 
-// listen opens a port for connections.
+// listen opens a TCP listener, and records that its address belongs to h.
 func (h *Host) listen(bind string) (net.Listener, error) {
 	l, err := net.Listen("tcp", bind)
 	if err != nil {

@@ -12,7 +12,7 @@
 //   - During a split, packets from one side to another are lost. Bytes of a connection arrive
 //     after the split, as with TCP. A new connection waits for the end of the split.
 //   - A killed host loses all sockets at once. The peers get a reset, as if the process had
-//     received SIGKILL. The node can't send anything more, so no replica hears a leave message.
+//     received SIGKILL. The node can't send anything more, so no replica gets a leave message.
 //   - Packets and bytes between zones take half of the round trip. Opening a connection takes no time.
 //
 // Hosts have names. The Net remembers the host of each address, so both ends of a connection
@@ -26,22 +26,23 @@ import (
 
 // Net is the network. A Net is safe for concurrent use.
 type Net struct {
-	roundTrip time.Duration // between zones
+	roundTrip time.Duration // round-trip time between zones
 
 	mu      sync.Mutex
-	hosts   map[string]string // the name of the host by address, also for closed sockets
-	zones   map[string]string // by host
-	sides   map[string]int    // by host, during a split; all other hosts are on side 0
+	hosts   map[string]string // host name by address, even for closed sockets
+	zones   map[string]string // zone by host name
+	sides   map[string]int    // side of the split by host name; unlisted hosts are on side 0
 	changed chan struct{}     // closed, and replaced, when sides changes
 }
 
-// New returns a network without hosts. roundTrip is that between two zones, and may be 0.
+// New returns a network without hosts. roundTrip is the round-trip time between two zones, and may
+// be 0.
 func New(roundTrip time.Duration) *Net {
 	return &Net{roundTrip: roundTrip, hosts: map[string]string{}, zones: map[string]string{}, changed: make(chan struct{})}
 }
 
-// Split separates hosts with different numbers. All other hosts, also later ones, have the
-// number 0.
+// Split splits the network. sides maps host names to sides; unlisted hosts, including those added
+// later, are on side 0.
 func (n *Net) Split(sides map[string]int) { n.setSides(sides) }
 
 // Heal ends a split.
@@ -71,8 +72,8 @@ func (n *Net) separated(host, address string) (bool, <-chan struct{}) {
 	return known && n.sides[host] != n.sides[other], n.changed
 }
 
-// setHost remembers the host of an address. Bytes of a closed connection may still arrive, so
-// the entry stays until another host has the address.
+// setHost records which host uses an address. Bytes of a closed connection may still arrive, so the
+// entry stays until another host reuses the address.
 func (n *Net) setHost(address, host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// maxCommand is the longest body of a command in bytes.
+// maxCommandSize is the maximum size of a command's body in bytes.
 const maxCommand = 4 << 10
 
-// checkHost accepts requests only for localhost or an IP address. Another web site could give
-// its own name to this host (DNS rebinding), and its scripts could then send commands.
+// checkHost accepts requests only for localhost or an IP address. Another web site could point its
+// own domain at this host (DNS rebinding), and its scripts could then send commands.
 func checkHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
@@ -33,8 +33,8 @@ func checkHost(next http.Handler) http.Handler {
 	})
 }
 
-// OnlyLocal protects another page as the commands are protected: it accepts only requests from this
-// host, and for localhost or an IP address.
+// OnlyLocal wraps next so that it accepts only requests from this host whose Host header is
+// localhost or an IP address. The dashboard's commands have the same restrictions.
 func OnlyLocal(next http.Handler) http.Handler {
 	return checkHost(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLocal(r) {
@@ -50,8 +50,8 @@ func isLocal(r *http.Request) bool {
 	return err == nil && client.Addr().Unmap().IsLoopback()
 }
 
-// command returns the handler of a command. The command must come from this host and be JSON.
-// If a web page has sent the command, the page must have the same origin.
+// commandHandler returns a handler that runs a command. The command must come from this host and be
+// JSON. If a web page sent the command, the page must have the same origin.
 func command(run func(r *http.Request, body []byte) (any, error)) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLocal(r) {
@@ -89,7 +89,7 @@ func decode(body []byte, v any) error {
 	return nil
 }
 
-// encode returns the JSON of a value that can always be encoded.
+// encode returns v as JSON, or null if v can't be encoded.
 func encode(v any) []byte {
 	data, err := json.Marshal(v)
 	if err != nil {

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// chartLength is the number of updates in a minute, and some more.
+// maxChartPoints covers a little over a minute, at five updates per second.
 const chartLength = 64 * 5
 
-// chart has the points of the last minute, for a page that is opened later. The zero value is
-// empty, and safe for concurrent use.
+// chart holds the points of the last minute, so that a newly opened page can show them. The zero
+// value is empty, and safe for concurrent use.
 type chart struct {
 	mu     sync.Mutex
 	points []point
 }
 
-// point is one moment of the chart. All numbers count from the start of the load.
+// point is one sample of the chart. Its counts are totals since the start of the load.
 type point struct {
 	Time    int64         `json:"t"`       // milliseconds since New
-	Began   int64         `json:"began"`   // start of the load
-	Allowed map[int]int64 `json:"allowed"` // by number of the replica
+	Began   int64         `json:"began"`   // start of the load, in milliseconds since New
+	Allowed map[int]int64 `json:"allowed"` // allowed requests by replica number
 	Denied  int64         `json:"denied"`
-	Most    float64       `json:"most"`  // that the limit allows
-	Ended   []int         `json:"ended"` // numbers of the replicas that don't run
+	Most    float64       `json:"most"`  // maximum number of requests that the limit allows
+	Ended   []int         `json:"ended"` // numbers of the stopped and killed replicas
 }
 
 func (l *load) point(now time.Duration, replicas []replicaStatus) point {

@@ -24,7 +24,8 @@ type result struct {
 	Text string `json:"text"`
 }
 
-// exclusive runs one command at a time, and none after Close.
+// runExclusive calls run with commandMu held, so that commands run one at a time. After Close it
+// returns errClosed instead.
 func (d *Dashboard) exclusive(run func() (string, error)) (any, error) {
 	d.commandMu.Lock()
 	defer d.commandMu.Unlock()
@@ -35,18 +36,18 @@ func (d *Dashboard) exclusive(run func() (string, error)) (any, error) {
 	return result{text}, err
 }
 
-// event writes an event and returns its text. The chart shows all events apart from the kind
-// "effect", so their texts must be short.
+// logEvent adds an event to the page's log and returns its text. Events of every kind but "effect"
+// also label the chart, so keep their texts short.
 func (d *Dashboard) event(kind, format string, args ...any) string {
 	text := fmt.Sprintf(format, args...)
 	d.events.add(d.now(), kind, text)
 	return text
 }
 
-// guarantee returns the guarantee of the current count.
+// guarantee returns the guarantee that the current tally is checked against.
 func (d *Dashboard) guarantee() *guarantee { return d.load.Load().count.Load().guarantee }
 
-// start starts a new replica, or an ended replica again.
+// start starts a new replica, or restarts a stopped or killed one.
 func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
 	var t target
 	if err := decode(body, &t); err != nil {
@@ -80,7 +81,8 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 	})
 }
 
-// freezePeriod is long enough for gossip to give up a replica that has crashed.
+// freezePeriod is how long a freeze lasts: longer than gossip takes to declare a crashed replica
+// dead.
 const freezePeriod = 8 * time.Second
 
 func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
@@ -93,7 +95,7 @@ func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 		if err != nil {
 			return "", err
 		}
-		d.replicas.Store(new(d.cluster.Replicas())) // the load avoids it from now on
+		d.replicas.Store(new(d.cluster.Replicas())) // stop sending load to the frozen replica
 		d.running.Go(func() {
 			select {
 			case <-time.After(freezePeriod):
@@ -103,7 +105,7 @@ func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 				return r.Frozen && r.Node.Status().Name == t.Name
 			})
 			thaw()
-			if isStillFrozen { // and not killed
+			if isStillFrozen { // false if the replica was killed meanwhile
 				d.event("thaw", "%s runs again", t.Name)
 			}
 		})
@@ -119,7 +121,8 @@ func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
 	return d.exclusive(func() (string, error) { return d.crash(t.Name, []string{t.Name}) })
 }
 
-// killZone kills the replicas of a zone at the same time. One that is being stopped ends by itself.
+// killZone kills the replicas of a zone at the same time. It skips replicas that are already
+// leaving.
 func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
 	var t target
 	if err := decode(body, &t); err != nil {
@@ -139,7 +142,7 @@ func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
 	})
 }
 
-// crash kills the named replicas. The events call them subject.
+// crash kills the named replicas. subject is the replica or zone name to show in the events.
 func (d *Dashboard) crash(subject string, names []string) (string, error) {
 	var lag time.Duration
 	for _, r := range d.cluster.Replicas() {

@@ -9,15 +9,15 @@
 //
 // # Load
 //
-// The first browser starts a small load by itself, and the user can send another load. Package
-// audit compares the allowed requests with the limit. The page shows how many were over the limit,
-// and how many Shoal's guarantees allow after crashes and splits.
+// Opening the page starts a small load, which the user can replace. Package loadtest compares the
+// allowed requests with the limit. The page shows how many were over the limit, and how many
+// Shoal's guarantees allow after crashes and splits.
 //
 // # Data
 //
-// One goroutine looks at all replicas every 100 ms, and makes an update for the page five times
-// a second. Each browser receives the latest update by server-sent events. A slow browser
-// misses updates, and slows down neither the replicas nor other browsers.
+// One goroutine polls all replicas every 100 ms, and publishes an update for the page five times a
+// second. Each browser receives the latest update by server-sent events. A slow browser misses
+// updates, and slows down neither the replicas nor other browsers.
 //
 // # Access
 //
@@ -35,31 +35,31 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// MaxNumber is the highest number of a replica.
+// MaxNumber is the highest number that a replica can have.
 const MaxNumber = 31
 
 // Replica is a replica of the demo.
 type Replica struct {
 	Node    *cluster.Node
-	Number  int         // 1 to MaxNumber; a later replica may have the number again
+	Number  int         // 1 to MaxNumber; a later replica may reuse the number
 	Zone    string      // cluster.Config.Zone
-	Address string      // for HTTP clients
+	Address string      // host:port for HTTP clients
 	Side    int         // 0, or 1 for the second side of a split
-	Leaving bool        // is being stopped
-	Frozen  bool        // gets no requests
+	Leaving bool        // the replica is shutting down gracefully
+	Frozen  bool        // the replica is paused, and receives no load
 	Killed  func() bool // reports whether the replica was killed, so that its answers are lost
 }
 
-// Cluster starts and ends replicas. The methods are safe for concurrent use, and don't wait
-// until the replicas agree.
+// Cluster controls the replicas. The methods are safe for concurrent use, and don't wait until the
+// replicas agree.
 type Cluster interface {
-	// Replicas returns the living replicas, and those that are being stopped.
+	// Replicas returns the live replicas, and those that are being stopped.
 	Replicas() []Replica
-	// Start starts a replica and returns the name. The name may be that of an ended replica. With
-	// the name "" the new replica has the lowest free number.
+	// Start starts a replica and returns its name. It may reuse the name of a stopped or killed
+	// replica. If name is empty, the new replica gets the lowest free number.
 	Start(ctx context.Context, name string) (string, error)
 	Stop(name string) error
-	// Kill crashes the named replicas at the same time. After an error all of them still run.
+	// Kill crashes the named replicas at the same time. On error it kills none.
 	Kill(names ...string) error
 	// Freeze stops a replica like SIGSTOP, until thaw is called.
 	Freeze(name string) (thaw func(), err error)
@@ -79,19 +79,19 @@ type Dashboard struct {
 	statuses statuses
 	chart    chart
 
-	ctx     context.Context // of all goroutines
+	ctx     context.Context // canceled by Close, to stop all goroutines
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	replicas atomic.Pointer[[]Replica] // at the last look
-	load     atomic.Pointer[load]      // the last load; at first a load that has ended
+	replicas atomic.Pointer[[]Replica] // the replicas as of the last poll
+	load     atomic.Pointer[load]      // the latest load; initially an ended placeholder
 	browsers atomic.Int64
 
 	commandMu sync.Mutex // held during a command
 	closed    bool
 }
 
-// New starts to watch a cluster, until Close.
+// New returns a Dashboard that polls c until Close is called.
 func New(c Cluster) *Dashboard {
 	d := &Dashboard{cluster: c, began: time.Now(), latest: newLatest(), effects: newEffects(), statuses: statuses{}}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
@@ -128,7 +128,7 @@ const (
 	pollsPerUpdate = 2
 )
 
-// run looks at the replicas until Close. o is the first observation.
+// run polls the replicas until Close. o is the first observation.
 func (d *Dashboard) run(o observation) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -144,7 +144,7 @@ func (d *Dashboard) run(o observation) {
 	}
 }
 
-// poll observes the replicas, and writes events about the effects of commands.
+// poll observes the replicas, logs the commands that have taken effect, and updates the guarantee.
 func (d *Dashboard) poll(last observation) observation {
 	replicas := d.cluster.Replicas()
 	d.replicas.Store(&replicas)

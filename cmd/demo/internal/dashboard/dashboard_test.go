@@ -18,7 +18,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
-// fakeCluster has standalone replicas, and notes the commands.
+// fakeCluster has standalone replicas, and records the commands.
 type fakeCluster struct {
 	mu       sync.Mutex
 	replicas []Replica

@@ -6,28 +6,28 @@ import (
 	"time"
 )
 
-// effects says when the effects of commands have arrived. Only expect may be called by several
-// goroutines.
+// effects tracks commands until they take effect in the cluster. Only its expect method is safe for
+// concurrent use.
 type effects struct {
 	added   chan effect
 	waiting []effect
 }
 
-// effect is the effect of a command.
+// effect is the expected outcome of a command, such as a replica having joined.
 type effect struct {
-	began   time.Duration // of the command
+	began   time.Duration // when the command ran
 	text    string
 	arrived func(observation) bool
 }
 
 const (
-	maxEffects = 64          // further commands have no event for their effect
-	maxWait    = time.Minute // for an effect
+	maxEffects = 64          // new effects per poll; expect drops the rest
+	maxWait    = time.Minute // an effect that takes longer is never logged
 )
 
 func newEffects() effects { return effects{added: make(chan effect, maxEffects)} }
 
-// expect waits until arrived returns true.
+// expect registers an effect, whose text is logged once isDone returns true. It doesn't block.
 func (e *effects) expect(now time.Duration, text string, arrived func(observation) bool) {
 	select {
 	case e.added <- effect{now, text, arrived}:
@@ -35,7 +35,8 @@ func (e *effects) expect(now time.Duration, text string, arrived func(observatio
 	}
 }
 
-// arrived returns the text and the duration of each effect that has arrived.
+// takeCompleted removes the effects that o shows as done, and returns a log line with the text and
+// duration of each. It also drops effects older than effectTimeout.
 func (e *effects) arrived(o observation, now time.Duration) (texts []string) {
 	for len(e.added) > 0 {
 		e.waiting = append(e.waiting, <-e.added)
@@ -50,7 +51,7 @@ func (e *effects) arrived(o observation, now time.Duration) (texts []string) {
 	return texts
 }
 
-// short formats a duration as "250 ms" or "1.3 s".
+// formatDuration formats a duration as "250 ms" or "1.3 s".
 func short(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", max(d, pollInterval).Round(10*time.Millisecond).Milliseconds())

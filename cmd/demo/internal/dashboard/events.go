@@ -11,17 +11,17 @@ const maxEvents = 200
 
 // event is a line of the page's log.
 type event struct {
-	ID   int64  `json:"id"` // from 1
+	ID   int64  `json:"id"` // sequence number, starting at 1
 	Time int64  `json:"t"`  // milliseconds since New
 	Kind string `json:"kind"`
 	Text string `json:"text"`
 }
 
-// events has the latest events. The zero value is empty, and safe for concurrent use.
+// events holds the latest events. The zero value is empty, and safe for concurrent use.
 type events struct {
 	mu   sync.Mutex
 	list []event
-	last int64 // ID
+	last int64 // ID of the newest event
 }
 
 func (e *events) add(at time.Duration, kind, text string) {
@@ -34,7 +34,7 @@ func (e *events) add(at time.Duration, kind, text string) {
 	}
 }
 
-// after returns the events with a higher ID.
+// after returns the events whose ID is greater than id.
 func (e *events) after(id int64) []event {
 	e.mu.Lock()
 	defer e.mu.Unlock()

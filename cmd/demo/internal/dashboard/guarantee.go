@@ -11,40 +11,39 @@ import (
 )
 
 const (
-	// crashPeriod is the time after a crash in which a takeover needs no other explanation.
+	// crashPeriod is how long after a crash a takeover is attributed to that crash.
 	crashPeriod = 3 * promise.MaxTakeoverDelay
-	// silenceGap is the time without degraded admissions that ends a silence.
+	// silenceGap separates silences: a degraded admission after a longer gap starts a new one.
 	silenceGap = time.Second
-	// maxSamples are the observations of a minute. An older change is always copied.
+	// maxSamples covers one minute of polls. Older charges have always reached the standby.
 	maxSamples = int(time.Minute / pollInterval)
 )
 
-// guarantee computes how many requests of a load may be admitted over the limit, from the
-// crashes and splits so far. The bounds come from the table of promises. A guarantee is safe for
-// concurrent use.
+// guarantee computes how many requests of a load may be admitted over the limit, from the crashes
+// and splits so far. The bounds come from package promise. A guarantee is safe for concurrent use.
 type guarantee struct {
 	limit bucket.Limit
 	keys  int64
-	slack int64 // of each key; the burst of limit includes it
+	slack int64 // slack per key; already included in limit.Burst
 
 	mu      sync.Mutex
-	samples []sample // in the order of their times
+	samples []sample // oldest first
 
-	lostCharges int64         // admitted before a crash, and perhaps not copied
-	lastCrash   time.Duration // 0 if there was no crash
+	lostCharges int64         // admissions just before crashes, which standbys may have missed
+	lastCrash   time.Duration // time of the latest crash, or 0
 
-	allowances int64 // of replicas that started or ended under a rule with slack
+	allowances int64 // overshoot permitted for the slack of replicas that started or stopped
 
-	whileOff int64 // admitted because the limit wasn't enforced
+	whileOff int64 // requests admitted while the limit wasn't enforced
 
-	silence       silence // the latest
-	silentEarlier int64   // the bound of all earlier silences
+	silence       silence // the most recent silence
+	silentEarlier int64   // overshoot permitted by all earlier silences
 
-	splitsEarlier int64         // the bound of all earlier splits
-	splitCause    string        // of the last split
-	splitSince    time.Duration // 0 if there is no split
-	splitTime     time.Duration // the length of all earlier splits
-	connected     bool          // the network has healed, and the replicas may not be one cluster yet
+	splitsEarlier int64         // overshoot permitted by all earlier splits
+	splitCause    string        // cause of the latest split, as shown on the page
+	splitSince    time.Duration // start of the current split, or 0
+	splitTime     time.Duration // total duration of all earlier splits
+	connected     bool          // the network healed, though the replicas may not have merged yet
 }
 
 // sample is the number of admitted requests at one time.
@@ -53,7 +52,7 @@ type sample struct {
 	admitted int64
 }
 
-// silence is a time in which requests were admitted without their owner.
+// silence is a period in which requests were admitted without their owner.
 type silence struct {
 	from, to time.Duration
 	admitted int64
@@ -64,19 +63,20 @@ func newGuarantee(b loadtest.Bound, keys int) *guarantee {
 	return &guarantee{limit: bucket.Limit{Count: b.Count, Per: b.Per, Burst: b.Burst}, keys: int64(keys)}
 }
 
-// over returns the bound of a situation for all keys.
+// boundFor returns the overshoot, summed over all keys, that is permitted if situation s lasts for
+// the given time.
 func (g *guarantee) over(s promise.Situation, lasted time.Duration) int64 {
 	return g.keys * s.Over(promise.Facts{Limit: g.limit, Lasted: lasted, Replicas: MaxNumber})
 }
 
-// overInSilence returns the bound of the latest silence. Only its own admissions can be over the
-// limit.
+// silenceBound returns the overshoot that the latest silence permits, which is at most the number
+// of requests admitted during that silence.
 func (g *guarantee) overInSilence() int64 {
 	return min(g.silence.admitted, g.over(promise.SilentOwner, g.silence.to-g.silence.from))
 }
 
-// goOn begins a new count after that of last. A split that lasts goes on, and so does the time
-// after a crash.
+// inherit carries an ongoing split and the time of the latest crash over from last, the guarantee
+// of the previous tally.
 func (g *guarantee) goOn(last *guarantee, now time.Duration) {
 	last.mu.Lock()
 	defer last.mu.Unlock()
@@ -87,7 +87,8 @@ func (g *guarantee) goOn(last *guarantee, now time.Duration) {
 	}
 }
 
-// observe is called regularly. united says whether all replicas are one cluster.
+// observe records the total of admitted requests at each poll. It ends the current split once the
+// network has healed and united is true, meaning that all replicas form one cluster.
 func (g *guarantee) observe(now time.Duration, admitted int64, united bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -102,7 +103,8 @@ func (g *guarantee) observe(now time.Duration, admitted int64, united bool) {
 	}
 }
 
-// crashed notes a crash. The standby may lack the changes of the time lag before the crash.
+// recordCrash records a crash. Requests admitted between now-lag and now may not have reached the
+// standby, so they count as lost.
 func (g *guarantee) crashed(now time.Duration, admitted int64, lag time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -116,8 +118,8 @@ func (g *guarantee) crashed(now time.Duration, admitted int64, lag time.Duration
 	g.lostCharges += admitted - before
 }
 
-// replicasChanged notes that replicas start or end. f has Starts, Vanished, and the smaller number
-// of Replicas before and after.
+// recordMembershipChange records that replicas started or stopped. The caller sets f.Starts and
+// f.Vanished, and sets f.Replicas to the cluster size before or after, whichever is smaller.
 func (g *guarantee) replicasChanged(f promise.Facts) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -126,7 +128,7 @@ func (g *guarantee) replicasChanged(f promise.Facts) {
 	g.allowances += g.keys * (beyondSlack + promise.Slack.Forgotten(f))
 }
 
-// split notes that the network is split.
+// recordSplit records the start of a network split.
 func (g *guarantee) split(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -140,16 +142,16 @@ func (g *guarantee) startSplit(now time.Duration, cause string) {
 	}
 }
 
-// healed notes the end of a network split. For the guarantee, the split ends when the replicas are
-// one cluster again.
+// recordHeal records the end of a network split. For the guarantee, the split ends when the
+// replicas are one cluster again.
 func (g *guarantee) healed() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.connected = true
 }
 
-// forced notes that a replica took partitions over from a silent owner. After a crash this is
-// normal. Otherwise the silent replica may still be an owner, as in a split.
+// recordTakeover records that a replica took partitions over from a silent owner. After a crash
+// this is normal. Otherwise the silent replica may still be an owner, as in a split.
 func (g *guarantee) forced(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -159,7 +161,7 @@ func (g *guarantee) forced(now time.Duration) {
 	}
 }
 
-// degraded notes an admission without the owner.
+// recordDegraded records a request that was admitted without its owner.
 func (g *guarantee) degraded(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -171,14 +173,16 @@ func (g *guarantee) degraded(now time.Duration) {
 	g.silence.admitted++
 }
 
-// unenforced notes a request that passed only because an operator had switched the limit off.
+// recordUnenforced records a request that passed only because an operator had switched the limit
+// off.
 func (g *guarantee) unenforced() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.whileOff++
 }
 
-// most returns the largest number of requests over the limit, with the reasons.
+// maxOvershoot returns how many requests may have been admitted over the limit so far, and the
+// reasons to show on the page.
 func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -11,25 +11,25 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
-// load sends requests of some users to all replicas, as a load balancer does. The limiter of each
-// replica decides, as in the middleware.
+// load is simulated traffic from several users, spread over all replicas as by a load balancer. It
+// calls each replica's node directly, without HTTP.
 type load struct {
 	number int64
 	form   loadForm
-	limit  bucket.Limit   // of each user
-	bound  loadtest.Bound // of limit, with the slack on top of the burst
+	limit  bucket.Limit   // limit per user
+	bound  loadtest.Bound // limit in the checker's form, with the slack added to the burst
 	rule   *bucket.Rule
 	users  []string
 	cancel context.CancelFunc
 
 	began   time.Duration
 	ended   atomic.Bool
-	allowed [MaxNumber + 1]atomic.Int64 // by number of the replica
+	allowed [MaxNumber + 1]atomic.Int64 // allowed requests by replica number
 	denied  atomic.Int64
 	count   atomic.Pointer[count]
 }
 
-// count has the results since the user pressed "Count again", or since the start of the load.
+// tally holds the results since the user pressed "Count again", or since the start of the load.
 type count struct {
 	checker   *loadtest.Checker
 	guarantee *guarantee
@@ -38,7 +38,7 @@ type count struct {
 }
 
 // newLoad returns a load. Each load has its own rule, and so begins with full buckets. last is the
-// load before, or nil.
+// previous load, or nil.
 func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 	l := &load{form: f, began: now, cancel: func() {}}
 	if last != nil {
@@ -59,7 +59,8 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 	return l, nil
 }
 
-// countFrom begins a new count. last is the load before, l itself, or nil.
+// resetTally starts a new tally, which inherits ongoing faults from last. last is the previous
+// load, l itself, or nil.
 func (l *load) countFrom(last *load, now time.Duration) {
 	c := &count{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
 	c.guarantee.slack = l.rule.Slack()
@@ -71,13 +72,14 @@ func (l *load) countFrom(last *load, now time.Duration) {
 
 func (l *load) running() bool { return !l.ended.Load() }
 
-// perSecond returns how many requests of all users the limit allows in the long run.
+// sustainedRate returns the requests per second that the limit allows in the long run, summed over
+// all users.
 func (l *load) perSecond() float64 {
 	return float64(len(l.users)) * float64(l.limit.Count) / l.limit.Per.Seconds()
 }
 
-// most returns how many requests the limit allows from the start until now. If the users send more
-// than the limit allows in the long run, all requests pass until the bursts are used up.
+// maxAllowed returns how many requests the limit allows from the start until now. If the users send
+// more than the limit allows in the long run, all requests pass until the bursts are used up.
 func (l *load) most(now time.Duration) float64 {
 	t := (now - l.began).Seconds()
 	sent := 1 + float64(l.form.Rate)*t
@@ -94,7 +96,8 @@ func (d *Dashboard) runLoad(ctx context.Context, l *load) {
 	l.ended.Store(true)
 }
 
-// goesOn reports whether a browser shows the page, and otherwise ends the load.
+// continueIfWatched reports whether any browser has the page open. If none does, it marks the load
+// as ended.
 func (d *Dashboard) goesOn(l *load) bool {
 	d.commandMu.Lock()
 	defer d.commandMu.Unlock()
@@ -103,9 +106,10 @@ func (d *Dashboard) goesOn(l *load) bool {
 	return watched
 }
 
-// request sends request i to a replica that is ready. The users take turns.
+// dispatch sends request i to a replica that is ready. The users take turns.
 func (d *Dashboard) request(l *load, i int64, due time.Time) {
-	// The multiples of the golden ratio are spread evenly, also for each user alone.
+	// Pick the replica by multiples of the golden ratio. Unlike round robin, this also spreads each
+	// single user's requests evenly.
 	_, fraction := math.Modf(float64(i) * math.Phi)
 	replicas := *d.replicas.Load()
 	first := int(fraction * float64(len(replicas)))

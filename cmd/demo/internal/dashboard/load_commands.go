@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// startFirstLoad starts a load if none is running. After the first load, the last load starts
-// again.
+// ensureLoad starts a load unless one is running. It reuses the settings of the previous load,
+// which are initially firstLoad.
 func (d *Dashboard) startFirstLoad() {
 	_, _ = d.exclusive(func() (string, error) {
 		last := d.load.Load()
@@ -17,7 +17,7 @@ func (d *Dashboard) startFirstLoad() {
 	})
 }
 
-// startLoad starts the load of the user, and ends the previous load.
+// startLoad replaces the current load with the one that the user submitted.
 func (d *Dashboard) startLoad(_ *http.Request, body []byte) (any, error) {
 	var form loadForm
 	if err := decode(body, &form); err != nil {
@@ -26,7 +26,7 @@ func (d *Dashboard) startLoad(_ *http.Request, body []byte) (any, error) {
 	return d.exclusive(func() (string, error) { return "the load has started", d.replaceLoad(form) })
 }
 
-// replaceLoad ends the last load and starts another. Only exclusive may call replaceLoad.
+// replaceLoad stops the current load and starts a new one. The caller must be inside runExclusive.
 func (d *Dashboard) replaceLoad(form loadForm) error {
 	last := d.load.Load()
 	l, err := newLoad(last, form, d.now())
@@ -44,7 +44,7 @@ func (d *Dashboard) replaceLoad(form loadForm) error {
 	return nil
 }
 
-// countAgain sets the counts to zero. The load goes on.
+// resetCounts handles the button "Count again": it resets the tally while the load keeps running.
 func (d *Dashboard) countAgain(*http.Request, []byte) (any, error) {
 	return d.exclusive(func() (string, error) {
 		l := d.load.Load()

@@ -7,20 +7,21 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
-// loadForm is the form "Load" of the page.
+// loadForm holds the fields of the page's "Load" form.
 type loadForm struct {
 	Users int    `json:"users"`
 	Rate  int    `json:"rate"`  // requests per second of all users together
-	Limit string `json:"limit"` // of each user
+	Limit string `json:"limit"` // limit per user
 	Slack bool   `json:"slack"` // whether the rule has slack
 }
 
-// firstLoad is the load that starts by itself. The burst is small, so the chart begins calmly.
+// firstLoad is the load that starts when the page is first opened. Its burst is small, so that the
+// chart doesn't begin with a spike.
 var firstLoad = loadForm{Users: 5, Rate: 600, Limit: "50/second burst 10"}
 
 const (
 	maxUsers = 1000
-	maxLimit = 1_000_000 // for the count and the burst
+	maxLimit = 1_000_000 // largest count or burst that the form accepts
 )
 
 func (f loadForm) plan() loadtest.Plan {
@@ -51,8 +52,8 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	return limits[0], b, nil
 }
 
-// rule returns the rule of the load. With slack it has the maximum, so that small limits have some
-// too.
+// rule builds the rule of the load. If f.Slack is set, the rule gets the maximum slack, half its
+// capacity, so that even small limits have some.
 func (f loadForm) rule(name string, l bucket.Limit) (*bucket.Rule, error) {
 	if !f.Slack {
 		return bucket.NewRule(name, []bucket.Limit{l})

@@ -11,7 +11,7 @@ import (
 // observation is the state of all replicas at one time.
 type observation []observed
 
-// observed is the state of one replica.
+// replicaState is the state of one replica.
 type observed struct {
 	Replica
 	metrics  cluster.Metrics
@@ -56,7 +56,7 @@ func (o observation) settled() bool {
 // united reports whether all replicas are one cluster and settled.
 func (o observation) united() bool { return !o.split() && o.settled() }
 
-// split reports whether the network is split.
+// isSplit reports whether the network is split.
 func (o observation) split() bool {
 	return slices.ContainsFunc(o, func(r observed) bool { return r.Side > 0 })
 }
@@ -66,15 +66,15 @@ func (o observation) has(name string) bool {
 	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Name == name })
 }
 
-// knows reports whether another replica has the named replica as a member.
+// listsAsMember reports whether any other replica lists the named replica as a member.
 func (o observation) knows(name string) bool {
 	return slices.ContainsFunc(o, func(r observed) bool {
 		return slices.ContainsFunc(r.status.Members, func(m cluster.Member) bool { return m.Name == name && !m.Self })
 	})
 }
 
-// forced reports whether a replica has taken partitions over from a silent owner since the last
-// observation.
+// hasTakeoverSince reports whether a replica has taken partitions over from a silent owner since
+// the last observation.
 func (o observation) forced(last observation) bool {
 	before := map[*cluster.Node]int64{}
 	for _, r := range last {
@@ -83,8 +83,8 @@ func (o observation) forced(last observation) bool {
 	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Ownership.Forced > before[r.Node] })
 }
 
-// shareWithoutWait returns the share of a rule's decisions, from 0 to 1, for which a replica asked
-// no other. The decisions of replicas that have ended are left out.
+// shareWithoutWait returns the fraction of a rule's decisions that were made without asking another
+// replica. It ignores stopped and killed replicas.
 func (o observation) shareWithoutWait(rule string) float64 {
 	var all, alone int64
 	for _, r := range o {

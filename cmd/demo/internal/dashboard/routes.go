@@ -34,7 +34,7 @@ func (d *Dashboard) routes() http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
-		if r.URL.Path == "" { // the address of the page without the last slash
+		if r.URL.Path == "" { // the page's URL without the trailing slash
 			http.Redirect(w, r, "_shoal/", http.StatusMovedPermanently)
 			return
 		}
@@ -42,7 +42,7 @@ func (d *Dashboard) routes() http.Handler {
 	}))
 }
 
-// revalidated lets browsers ask for each file again, because another build may have other files.
+// noCache makes browsers revalidate each file, because the files may change between builds.
 func revalidated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-cache")

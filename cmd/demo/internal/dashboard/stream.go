@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	maxStreams = 64 // browsers at a time
+	maxStreams = 64 // maximum number of connected browsers
 	// writeTimeout is the longest time for sending a message to a browser.
 	writeTimeout = 10 * time.Second
 	// pingInterval is the time after which a silent stream gets an empty message.
 	pingInterval = 15 * time.Second
 )
 
-// latest has the last update in JSON.
+// latestUpdate holds the most recent update as JSON, and wakes the streams when it changes.
 type latest struct {
 	mu      sync.Mutex
 	update  []byte
@@ -41,9 +41,9 @@ func (l *latest) get() (update []byte, version int64, changed <-chan struct{}) {
 	return l.update, l.version, l.changed
 }
 
-// stream sends server-sent events to a browser: the last minute of the chart, all events of
-// the log, and the last update whenever the browser has received the update before. The first
-// browser starts the load.
+// stream sends server-sent events to a browser: first the last minute of the chart, then updates
+// and log events as they occur. A slow browser skips to the latest update. stream also starts the
+// load if none is running.
 func (d *Dashboard) stream(w http.ResponseWriter, r *http.Request) {
 	if d.browsers.Add(1) > maxStreams {
 		d.browsers.Add(-1)
@@ -88,7 +88,7 @@ type sender struct {
 	err     error
 }
 
-// send writes a message. data has no line breaks.
+// send writes a message. data must not contain line breaks.
 func (s *sender) send(name string, data []byte) {
 	if s.err != nil {
 		return

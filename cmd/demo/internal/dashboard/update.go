@@ -7,14 +7,14 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// update is the data of the page, apart from the events. All counts are totals, so the page can
-// miss an update.
+// update is the state that the page shows, except for the events. All counts are totals, so a
+// missed update does no harm.
 type update struct {
 	Time     int64           `json:"t"` // milliseconds since New
 	Replicas []replicaStatus `json:"replicas"`
 	Split    bool            `json:"split"`
 	Load     loadStatus      `json:"load"`
-	Point    *point          `json:"point"` // of the chart, or null while no load runs
+	Point    *point          `json:"point"` // newest point of the chart; null while no load runs
 }
 
 type replicaStatus struct {
@@ -24,25 +24,25 @@ type replicaStatus struct {
 	Address string  `json:"address"`
 	Side    int     `json:"side"`
 	State   string  `json:"state"` // "joining", "ready", "frozen", "leaving", "stopped" or "killed"
-	Share   float64 `json:"share"` // of all keys, for which the replica decides
+	Share   float64 `json:"share"` // fraction of the partitions that the replica owns
 	killed  func() bool
 }
 
 type loadStatus struct {
 	loadForm
 	Number      int64    `json:"number"`
-	PerSecond   float64  `json:"perSecond"` // how many requests the limit allows in the long run
+	PerSecond   float64  `json:"perSecond"` // sustained rate that the limit allows for all users
 	Allowed     int64    `json:"allowed"`
-	Over        int64    `json:"over"`        // allowed over the limit
+	Over        int64    `json:"over"`        // requests allowed over the limit
 	Bound       int64    `json:"bound"`       // the largest Over that the guarantees allow
-	Reasons     []string `json:"reasons"`     // for Bound
-	Median      float64  `json:"median"`      // time of a decision in milliseconds
-	SlackTokens int64    `json:"slackTokens"` // of each user
-	NoWait      float64  `json:"noWait"`      // the share of decisions that waited for no other replica
+	Reasons     []string `json:"reasons"`     // explanations of Bound
+	Median      float64  `json:"median"`      // median decision latency in milliseconds
+	SlackTokens int64    `json:"slackTokens"` // slack per user
+	NoWait      float64  `json:"noWait"`      // fraction of decisions made without another replica
 }
 
-// statuses has the last status of each replica, by number. So the page can show ended replicas,
-// and start them again. Only one goroutine may use a statuses.
+// statuses holds the last status of each replica by number, so that the page can show stopped and
+// killed replicas, and restart them. It is not safe for concurrent use.
 type statuses map[int]replicaStatus
 
 // publish sends an update to all browsers.
@@ -57,9 +57,10 @@ func (d *Dashboard) publish(o observation) {
 	d.latest.set(encode(s))
 }
 
-// refresh returns the status of each replica that has ever lived, in the order of the numbers.
+// refresh updates s from o, and returns all statuses sorted by number, including those of stopped
+// and killed replicas.
 func (s statuses) refresh(o observation) (all []replicaStatus) {
-	for number, r := range s { // stay if the replica has ended
+	for number, r := range s { // mark all as ended; the next loop overwrites the live replicas
 		r.Share, r.Side = 0, 0
 		if r.State != "stopped" && r.killed() {
 			r.State = "killed"
@@ -96,7 +97,7 @@ func (r *observed) describe() replicaStatus {
 
 func (l *load) status(o observation, now time.Duration) loadStatus {
 	c := l.count.Load()
-	over := c.checker.Over() // before the bound, which may grow with each request
+	over := c.checker.Over() // read first, so that the bound covers every request counted here
 	bound, reasons := c.guarantee.most(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.perSecond(),

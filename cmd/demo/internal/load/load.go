@@ -2,9 +2,9 @@
 //
 //	err := load.Run(ctx, load.Config{Plan: plan, Target: target, Route: "/try?key={key}"}, os.Stdout, os.Stderr)
 //
-// Package pace sends each request when it is due, so the latencies are those that users would
-// see. A status of 2xx counts as admitted and 429 as denied. The limit is part of the Config, or
-// is read from the field RateLimit-Policy of the answers. Package audit compares the admissions
+// Package loadtest sends each request when it is due, so the latencies are those that users would
+// see. A status of 2xx counts as admitted and 429 as denied. The limit is part of the Config, or is
+// read from the RateLimit-Policy header of the answers. A loadtest.Checker compares the admissions
 // of every key with the limit, by the clock of this process. If the clock can't tell whether a
 // request exceeds the limit, the request is counted as within the limit.
 //
@@ -32,19 +32,19 @@ import (
 
 // Placeholders in Config.Route.
 const (
-	KeyMark   = "{key}"   // the key of the request
-	LimitMark = "{limit}" // Config.Text
+	KeyMark   = "{key}"   // replaced by the key of the request
+	LimitMark = "{limit}" // replaced by Config.LimitText
 )
 
 const (
 	requestTimeout = 10 * time.Second
-	maxBody        = 64 << 10 // bytes of an answer that are read
+	maxBody        = 64 << 10 // maximum number of bytes to read from a response
 )
 
-// ErrOver: more requests were admitted than the limit allows.
+// ErrOver means that the server admitted more requests than the limit allows.
 var ErrOver = errors.New("admitted over the limit")
 
-// ErrUnchecked: the limit is unknown.
+// ErrUnchecked means that nothing was checked, because the limit is unknown.
 var ErrUnchecked = errors.New("nothing was checked, because no answer has a RateLimit-Policy; set -limit")
 
 // Config describes a load.
@@ -52,15 +52,15 @@ type Config struct {
 	loadtest.Plan
 	Target  *url.URL       // scheme and host
 	Route   string         // path and query, with placeholders
-	Limits  []bucket.Limit // of each key; nil means those in the answers
-	Text    string         // Limits as text, for LimitMark
-	AnyHost bool           // allows other hosts than this one
-	JSON    bool           // writes the report as JSON
+	Limits  []bucket.Limit // limits per key; if nil, they are read from RateLimit-Policy
+	Text    string         // Limits as text; replaces LimitPlaceholder in Route
+	AnyHost bool           // allow targets other than this host
+	JSON    bool           // write the report as JSON
 }
 
-// Run sends the load. Run writes one line per second to progress, and a report to stdout, also
-// if ctx ends early. The error says that no connection was possible, that every request failed,
-// or wraps ErrOver or ErrUnchecked.
+// Run sends the load. It writes one line per second to progress, and a final report to stdout, even
+// if ctx ends early. It returns an error if it can't connect or every request fails. A failed check
+// returns an error that matches ErrOver or ErrUnchecked.
 func Run(ctx context.Context, c Config, stdout, progress io.Writer) error {
 	client := newClient(c.AnyHost)
 	defer client.CloseIdleConnections()
@@ -70,7 +70,7 @@ func Run(ctx context.Context, c Config, stdout, progress io.Writer) error {
 	return run(ctx, c, client, stdout, progress)
 }
 
-// run is Run with a client.
+// run sends the load through client, and writes the progress lines and the report.
 func run(ctx context.Context, c Config, client *http.Client, stdout, progress io.Writer) error {
 	r, err := newResults(c)
 	if err != nil {
@@ -117,7 +117,7 @@ func (c Config) urls() []string {
 func keyName(key int) string { return "user-" + strconv.Itoa(key+1) }
 
 // newClient returns a client without proxy that follows no redirect. Unless anyHost is set, the
-// client connects only to loopback addresses, also if a name resolves to another address.
+// client connects only to loopback addresses, even if a name resolves to another address.
 func newClient(anyHost bool) *http.Client {
 	dialer := &net.Dialer{Timeout: requestTimeout}
 	if !anyHost {
@@ -152,11 +152,11 @@ func tryConnection(ctx context.Context, client *http.Client, target *url.URL) er
 	return conn.Close()
 }
 
-// answer has the relevant parts of a response.
+// answer holds the relevant parts of a response.
 type answer struct {
 	status   int
 	policy   string // RateLimit-Policy
-	degraded bool   // according to the JSON of /try
+	degraded bool   // the JSON body of /try reported a degraded decision
 }
 
 func ask(ctx context.Context, client *http.Client, url string) (a answer, err error) {
@@ -173,7 +173,7 @@ func ask(ctx context.Context, client *http.Client, url string) (a answer, err er
 	return answer{response.StatusCode, strings.Join(response.Header.Values("RateLimit-Policy"), ", "), strings.Contains(string(body), `"degraded":true`)}, err
 }
 
-// Bounds returns the bounds for package audit, or an error if a limit can't be checked.
+// Bounds converts limits to bounds for a loadtest.Checker. It fails if a limit can't be checked.
 func Bounds(limits []bucket.Limit) (bounds []loadtest.Bound, err error) {
 	for _, l := range limits {
 		b, err := loadtest.BoundOf(l)

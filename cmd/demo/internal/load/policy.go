@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// parsePolicy reads the field RateLimit-Policy, in the form of draft 11 of the IETF
-// ("20 per 1 second";q=20;w=1) or of earlier drafts (20;w=1). If the name is a limit in Shoal's
-// syntax, the name counts, because it also has the burst and the algorithm.
+// parsePolicy parses a RateLimit-Policy header, in the format of IETF draft 11 ("20 per 1
+// second";q=20;w=1) or of earlier drafts (20;w=1). If a policy's name is a limit in Shoal's syntax,
+// the name takes precedence over q and w, because it includes the burst and the algorithm.
 func parsePolicy(header string) (limits []bucket.Limit, err error) {
 	for _, item := range split(header, ',') {
 		parts := split(item, ';')

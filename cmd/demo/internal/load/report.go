@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
-// shownKeys is the number of keys in the text. The JSON has all keys.
+// maxShownKeys limits the keys listed in the text report. The JSON report lists all keys.
 const shownKeys = 20
 
 // report is the summary of a load.
@@ -37,7 +37,7 @@ type report struct {
 	policyErr error
 }
 
-// latency has quantiles in milliseconds. A latency begins when the request is due.
+// latency holds quantiles in milliseconds, measured from the time each request was due.
 type latency struct {
 	P50  float64 `json:"p50"`
 	P90  float64 `json:"p90"`
@@ -51,7 +51,7 @@ type keyReport struct {
 	Answered int64  `json:"answered"`
 	Admitted int64  `json:"admitted"`
 	Denied   int64  `json:"denied"`
-	AtMost   *int64 `json:"at_most"` // what the limit allows in the whole time; null if the limit is unknown
+	AtMost   *int64 `json:"at_most"` // admissions permitted in the run; null if the limit is unknown
 	Over     *int64 `json:"over"`
 }
 

@@ -14,19 +14,19 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
 )
 
-// results counts the answers. A results is safe for concurrent use.
+// results counts the answers. It is safe for concurrent use.
 type results struct {
 	latency loadtest.Latency
 
 	mu        sync.Mutex
-	limits    string // as text; "" if unknown
+	limits    string // the limits as text; "" if unknown
 	bounds    []loadtest.Bound
 	checker   *loadtest.Checker // nil while the limit is unknown
 	policyErr error             // why RateLimit-Policy could not be used
 	keys      []keyCounts
 	total     keyCounts
 	degraded  int64
-	failures  map[string]int64 // by error
+	failures  map[string]int64 // number of failed requests by reason
 }
 
 type keyCounts struct{ answered, admitted, denied int64 }
@@ -39,7 +39,8 @@ func newResults(c Config) (*results, error) {
 	return r, r.setLimits(c.Limits, c.Text)
 }
 
-// setLimits starts the check. The caller holds mu, or is the only user of r.
+// setLimits starts checking admissions against limits. The caller holds mu, or is the only user of
+// r.
 func (r *results) setLimits(limits []bucket.Limit, text string) error {
 	bounds, err := Bounds(limits)
 	if err != nil {
@@ -49,8 +50,8 @@ func (r *results) setLimits(limits []bucket.Limit, text string) error {
 	return nil
 }
 
-// add counts an answer, or an error. asked and answered are times since the start of the load,
-// and latency began when the request was due.
+// add counts an answer, or an error. asked and answered are times since the start of the load, and
+// latency is measured from when the request was due.
 func (r *results) add(key int, asked, answered, latency time.Duration, a answer, err error) {
 	r.latency.Add(latency)
 	r.mu.Lock()
@@ -81,7 +82,7 @@ func (r *results) add(key int, asked, answered, latency time.Duration, a answer,
 	}
 }
 
-// readPolicy takes the limit from a RateLimit-Policy.
+// applyPolicy sets the limits from a RateLimit-Policy header. The caller holds mu.
 func (r *results) readPolicy(policy string) error {
 	limits, err := parsePolicy(policy)
 	if err != nil {
@@ -94,7 +95,8 @@ func (r *results) readPolicy(policy string) error {
 	return r.setLimits(limits, strings.Join(texts, "; "))
 }
 
-// reason returns the text of an error without the URL, so that equal errors have equal texts.
+// failureReason returns the text of an error without the URL, so that equal errors have equal
+// texts.
 func reason(err error) string {
 	var u *url.Error
 	if errors.As(err, &u) {
