@@ -30,7 +30,7 @@ func TestHostGetsAnotherAddress(t *testing.T) {
 			time.Sleep(time.Second)
 			moved := s.Replicas[1]
 			moved.Host.Move(fmt.Sprint("10.9.0.", i+1))
-			time.Sleep(time.Minute) // until the replica looks at its address
+			time.Sleep(time.Minute) // until the replica checks its address
 			s.Settle()
 			if moved.Status().Address != fmt.Sprint("10.9.0.", i+1, sim.GossipPort) {
 				t.Errorf("%s advertises %s, want its new address 10.9.0.%d", moved.Name(), moved.Status().Address, i+1)

@@ -28,8 +28,8 @@ func (s endlessStream) Context() context.Context { return s.ctx }
 func (endlessStream) RecvMsg(any) error          { return nil }
 func (endlessStream) SetTrailer(metadata.MD)     {}
 
-// entrances returns the ways into a service. Each sends a request under a rule, and reports whether
-// it was served.
+// entrances returns the frontends of a service. Each sends a request under a rule, and reports
+// whether it was served.
 func entrances(r *sim.Replica, rule *bucket.Rule, key string) map[string]func(context.Context) bool {
 	quiet := slog.New(slog.DiscardHandler)
 	web, calls := httpmw.New(r.Node, httpmw.Const(key), httpmw.Log(quiet)), grpcmw.New(r.Node, grpcmw.Const(key), grpcmw.Log(quiet))

@@ -84,7 +84,7 @@ var (
 type step struct {
 	calm    time.Duration
 	changes []change
-	victims []int // for each change, a place in the list of the replicas, sorted by name
+	victims []int // for each change, an index into the list of the replicas, sorted by name
 }
 
 // drawSteps draws all changes in advance, with a generator of their own. The number of requests

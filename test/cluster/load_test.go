@@ -38,7 +38,7 @@ type loadRequest struct {
 	key  string
 }
 
-// startLoad asks every question at each ready replica, once in each interval.
+// startLoad sends every request to each ready replica, once in each interval.
 func startLoad(s *sim.Cluster, interval time.Duration, requests ...loadRequest) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{Cluster: s, began: time.Now(), stop: cancel}

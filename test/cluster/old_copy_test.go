@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A standby that can't hear the owner doesn't know that it was replaced. When the owner crashes, it
-// and its substitute ask each other.
+// A standby that receives nothing from the owner doesn't know that it was replaced. When the owner
+// crashes, it and its substitute ask each other.
 func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 	for asker, name := range []string{"the replaced standby asks", "its substitute asks"} {
 		t.Run(name, func(t *testing.T) {

@@ -26,8 +26,8 @@ type provider struct {
 
 const (
 	providerPause = 2 * time.Second
-	// underWay is the longest time from a refusal to the arrival of the last request that was under
-	// way: the refusal travels to a replica, the block to the owner, the last turn to another
+	// inFlight is the longest time from a refusal to the arrival of the last request that was in
+	// flight: the refusal travels to a replica, the block to the owner, the last turn to another
 	// replica, and its request to the provider.
 	underWay = 4 * sim.Latency
 )
@@ -62,7 +62,7 @@ func (p *provider) answer(path string, now time.Time) *http.Response {
 }
 
 // Three replicas want 60 requests a second from a provider that allows 20. The rule of the replicas
-// is as strict as the provider, or too generous. After a refusal only requests that were under way
+// is as strict as the provider, or too generous. After a refusal only requests that were in flight
 // arrive. Each request succeeds, or fails by its deadline. Meanwhile the owner of the key leaves or
 // crashes, just before a refusal. Without an owner, each replica knows only its own refusals.
 func TestOutgoingRequests(t *testing.T) {

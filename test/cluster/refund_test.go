@@ -16,7 +16,7 @@ import (
 )
 
 // Successful requests are refunded after some time. Then all requests fail. At most burst + rate·t
-// failures may pass, however many refunds are under way.
+// failures may pass, however many refunds are in flight.
 func TestRefundsOfLongRequests(t *testing.T) {
 	sim.Long(t)
 	for _, text := range []string{"10/second", "10/second leaky", "10/second fixed", "10/second sliding", "10/second log", "10/second; 1000000/day"} {

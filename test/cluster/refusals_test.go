@@ -128,7 +128,7 @@ func TestRefundsAfterMoves(t *testing.T) {
 	}
 }
 
-// After a move, a refund from just before the present window frees none of its tokens, and counts
+// After a move, a refund from just before the current window frees none of its tokens, and counts
 // as ignored.
 func TestRefundOfTheWindowBeforeAfterAMove(t *testing.T) {
 	sim.Long(t)

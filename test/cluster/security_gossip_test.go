@@ -58,7 +58,7 @@ func TestClustersStayApart(t *testing.T) {
 	}
 }
 
-// calledNetwork notes the time of the last call to each address.
+// calledNetwork records the time of the last call to each address.
 type calledNetwork struct {
 	cluster.Network
 	calls *sync.Map

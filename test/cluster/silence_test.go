@@ -36,7 +36,7 @@ var operations = map[string]func(context.Context, *sim.Replica, *bucket.Rule, st
 	},
 }
 
-// A blocked key gets a denial or the context's error with every deadline, also if a link is cut or
+// A blocked key gets a denial or the context's error with every deadline, even if a link is cut or
 // the partition is moving.
 func TestNoDeadlineGetsPastABlock(t *testing.T) {
 	sim.Long(t)
@@ -216,7 +216,7 @@ func TestRefundOutlastsASilence(t *testing.T) {
 	}
 }
 
-// A degraded charge ends at its true cost, whether the owner hears first of the request, of the
+// A degraded charge ends at its true cost, whether the owner learns first of the request, of the
 // charge or of the cost.
 func TestDegradedChargeIsSettled(t *testing.T) {
 	sim.Long(t)
@@ -293,7 +293,7 @@ func TestRefundsBeforeATakeover(t *testing.T) {
 	}
 }
 
-// The rate is used up, and the owner of the quota is paused just when a replica first hears of
+// The rate is used up, and the owner of the quota is paused just when a replica first learns of
 // that.
 func TestRefusalCostsNothingWhileAnOwnerIsPaused(t *testing.T) {
 	sim.Long(t)

@@ -77,7 +77,7 @@ func TestSlackIsChargedOnceAfterALostAnswer(t *testing.T) {
 			asker.MustTake(rule, key, 5)
 		}
 		s.Net.CutOneWay(owner.Host, asker.Host)
-		for owner.Left(rule, keys[0]) == 100 { // until the beat
+		for owner.Left(rule, keys[0]) == 100 { // until the next tick
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(510 * time.Millisecond) // the batch has given up

@@ -49,7 +49,7 @@ func TestSlackAtScale(t *testing.T) {
 		attacks := map[string]struct {
 			rule   *bucket.Rule
 			pause  time.Duration
-			drains bool // it empties the bucket at the owner, so that no other replica hears of that
+			drains bool // it empties the bucket at the owner, so that no other replica learns of that
 		}{
 			"spread":         {rule, 200 * time.Millisecond, false},
 			"drain":          {rule, time.Second, true},

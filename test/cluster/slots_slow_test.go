@@ -12,10 +12,10 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A renewal counts even if its answer comes too late. But a new owner needs a connection first, and
-// only an answer may tell of it. So requests can lose their slots if keys move, and answers are
-// slow, for 1 s or more. Each row lacks one of these three, except the last: that holds too,
-// although it isn't promised.
+// A renewal takes effect even if its answer comes too late. But renewing at a new owner needs a
+// connection first, and a replica may learn of that owner only from an answer. So requests can lose
+// their slots if keys move, answers are too slow, and that lasts 1 s or more. The first three cases
+// each remove one condition. The last meets all three and still passes, which is not guaranteed.
 func TestSlotsOnASlowNetwork(t *testing.T) {
 	sim.Long(t)
 	const jobs = 100

@@ -154,7 +154,7 @@ func (j *jobs) end(r *sim.Replica) {
 // One slot is never used twice, and not free for long, while the members change.
 func TestWaitingOutlivesTheOwner(t *testing.T) {
 	sim.Long(t)
-	const messages = 5 * time.Millisecond // until the next caller hears of a free slot
+	const messages = 5 * time.Millisecond // until the next caller learns of a free slot
 	for _, tt := range []struct {
 		name   string
 		change func(j *jobs, owner, asker *sim.Replica)

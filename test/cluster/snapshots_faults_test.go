@@ -329,7 +329,7 @@ func TestSecondProcessDeletesNothingThatACrashNeeds(t *testing.T) {
 }
 
 // One side of a split looks for orphans once a minute, and finds the snapshots of the other side.
-// All replicas crash just after such a look.
+// All replicas crash just after such a scan.
 func TestSplitWithOneStorageLosesNoChanges(t *testing.T) {
 	sim.Long(t)
 	for _, look := range []time.Duration{2 * time.Minute, 3 * time.Minute, 4 * time.Minute} {

@@ -127,7 +127,7 @@ func TestLocalShareWaitsForADebt(t *testing.T) {
 	})
 }
 
-// Most seeds are silent. The replica must try all seeds before the replica counts alone, also if
+// Most seeds are silent. The replica must try all seeds before the replica counts alone, even if
 // the first lookups fail.
 func TestStaleSeeds(t *testing.T) {
 	sim.Long(t)
@@ -229,7 +229,7 @@ func TestJoinersWaitForASlowCluster(t *testing.T) {
 	}
 }
 
-// The first look at the seeds fails, and a new worker finds the joiner before the distant cluster
+// The first lookup of the seeds fails, and a new worker finds the joiner before the distant cluster
 // does.
 func TestJoinerWithoutSeedsWaitsForItsCluster(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {

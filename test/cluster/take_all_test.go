@@ -13,7 +13,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// takeAll reports whether a request that costs one token under each question may go on.
+// takeAll reports whether a request that costs one token under each of the given rules and keys is
+// allowed.
 func takeAll(ctx context.Context, r *sim.Replica, requests ...loadRequest) bool {
 	var charges []bucket.Charge
 	for _, req := range requests {

@@ -69,7 +69,7 @@ func TestStandbyIsFoundAfterManyJoins(t *testing.T) {
 			}
 		}
 		requests.Wait()
-		const budget = 2 // of 2400, for requests that are under way during the fault
+		const budget = 2 // of 2400, for requests that are in flight during the fault
 		if passed.Load() > budget {
 			s.Errorf("%d requests of used-up or blocked keys have passed", passed.Load())
 		}

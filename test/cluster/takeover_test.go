@@ -45,7 +45,7 @@ func TestTakeover(t *testing.T) {
 					owner := s.Replicas[3]
 					survivors := s.Others(owner)
 					vanishing := s.Start(tt.vanishing, asksOnly)
-					time.Sleep(time.Second) // this is cheaper than many looks at so many members
+					time.Sleep(time.Second) // this is cheaper than frequent polls of so many members
 					s.Settle()
 					usedUp := exhaust(owner, bucket.MustRule("api", "20/day"), 24)
 					jobs := startJobs(s, survivors[len(survivors)-1], owner, 12) // at the worker, if there is one

@@ -239,7 +239,7 @@ func TestCloseEndsEveryWait(t *testing.T) {
 	}
 }
 
-// However short a caller's deadline or patience is, the failure policy doesn't admit it.
+// However short a caller's deadline or wait budget is, the failure policy doesn't admit it.
 func TestHurriedCallerGetsNoPolicy(t *testing.T) {
 	sim.Long(t)
 	for _, policy := range []string{"allow", "local share"} {

@@ -15,7 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// waiters call Wait in a loop, one on each replica, and note the time of each turn.
+// waiters call Wait in a loop, one on each replica, and record the time of each turn.
 type waiters struct {
 	sync.WaitGroup
 	mu    sync.Mutex
@@ -78,7 +78,7 @@ func TestWaitersGetEqualShares(t *testing.T) {
 	}
 }
 
-// A caller who gives up, gives the place back.
+// A caller who gives up frees its turn.
 func TestCanceledWait(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
@@ -234,7 +234,7 @@ func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
 	})
 }
 
-// A caller whose turn is too late hears so at once, and leaves no charge.
+// A caller whose turn is too late is refused at once, and leaves no charge.
 func TestLateTurnIsRefusedAtOnce(t *testing.T) {
 	alone(t, func(s *sim.Cluster, n *cluster.Node) {
 		soon, cancel := context.WithTimeout(s.Context(), time.Second)

@@ -52,7 +52,7 @@ func (t *trial) chargeOf(c *call) *charge {
 	return ch
 }
 
-// isInDoubt reports whether a call was under way during a fault, so that it may end up free,
+// isInDoubt reports whether a call was in flight during a fault, so that it may end up free,
 // charged twice, or without its refund. The budgets bound how many do.
 func (t *trial) isInDoubt(c *call) bool {
 	underWay := span{c.from, c.to + t.maxReportDelay()}
@@ -79,8 +79,8 @@ func (t *trial) mostTokens(ch *charge) int64 {
 	return 2 * ch.tokens
 }
 
-// maxReportDelay returns the time in which the owner hears of a charge that it hasn't decided. With
-// slack, it grows with the cluster.
+// maxReportDelay returns the time in which the owner learns of a charge that it hasn't decided.
+// With slack, it grows with the cluster.
 func (t *trial) maxReportDelay() time.Duration {
 	usual := changeTimeout + t.setup.timeout()
 	if t.rule.Slack() == 0 {

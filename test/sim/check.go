@@ -88,7 +88,7 @@ func (t *trial) checkOwnerAnswers(c *call) {
 	}
 }
 
-// checkExact compares a decision of the owner with the yardstick, under every limit and penalty.
+// checkExact compares a decision of the owner with the oracle, under every limit and penalty.
 func (t *trial) checkExact(c *call) {
 	for _, l := range t.rule.Limits() {
 		if c.Allowed {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file has the checks and audits of the workloads that the yardstick doesn't fit.
+// This file has the checks and audits of the workloads that the oracle doesn't fit.
 
 // checkSlots checks that a slot is granted exactly if one is free.
 func checkSlots(t *trial) {
@@ -47,7 +47,7 @@ func (t *trial) checkGrant(c *call) {
 // checkNoSlot checks a denial by the owner or by a local share.
 func (t *trial) checkNoSlot(c *call) {
 	needed, _ := t.rule.Concurrent()
-	linger := 2 * t.setup.timeout() // until the owner has heard of a release
+	linger := 2 * t.setup.timeout() // until the owner has learned of a release
 	if slices.ContainsFunc(t.outages, func(o *outage) bool { return o.overlaps(span{c.from - slotLifetime, c.to}) }) {
 		linger += 2 * slotLifetime // a message may be held back, and then count for its whole lifetime
 	}
@@ -101,7 +101,7 @@ func auditCalendar(c *client) {
 	if !isRunning || c.round.isSkewed {
 		return
 	}
-	const tolerance = 5 * time.Second // a copy may be under way for so long
+	const tolerance = 5 * time.Second // a copy may be in flight for so long
 	end := c.asker.Clock.Wall().Add(d.ResetAfter).UTC()
 	if end.Sub(end.Round(24*time.Hour)).Abs() > tolerance {
 		c.round.violate(OffCalendar, "the window of %q ends at %v", c.key.limits, end)
@@ -117,7 +117,7 @@ func checkNewcomers(t *trial) {
 	}
 }
 
-// auditLowerLimit looks at a key, unless the replica with the new limit has ended too soon.
+// auditLowerLimit checks a key, unless the replica with the new limit has ended too soon.
 func auditLowerLimit(c *client) {
 	if c.asker.InForce(c.key.rule, "") != c.key.rule {
 		peek(c)

@@ -147,7 +147,7 @@ func (s *Cluster) startWithClock(host *simnet.Host, c *clock.Clock, options ...O
 	return r
 }
 
-// end closes all replicas at once, on a calm network. So the replicas hear that all members leave,
+// end closes all replicas at once, on a calm network. So the replicas learn that all members leave,
 // and spend no processor time on transfers.
 func (s *Cluster) end() {
 	s.Calm()
@@ -175,7 +175,7 @@ func (s *Cluster) findSeeds() (seeds []string) {
 	if s.Seeds != nil {
 		return s.Seeds
 	}
-	for _, r := range s.Replicas[:min(3, len(s.Replicas))] { // the others hear of the replica by gossip
+	for _, r := range s.Replicas[:min(3, len(s.Replicas))] { // the others learn of the replica by gossip
 		seeds = append(seeds, r.Host.Addr()+GossipPort)
 	}
 	if seeds == nil {
@@ -235,7 +235,7 @@ func (s *Cluster) Crash(r *Replica) {
 	s.Free(r)
 }
 
-// Free ends the goroutines of a replica whose host is dead. So no replica hears a leave message.
+// Free ends the goroutines of a replica whose host is dead. So no replica receives a leave message.
 func (s *Cluster) Free(r *Replica) {
 	r.Clock.Pause() // or the replica would spend processor time on taking all partitions over
 	r.Host.Resume()

@@ -30,7 +30,7 @@ func breakLink(cut func(n *simnet.Net, a, b *simnet.Host)) func(*round, Event) {
 	}
 }
 
-// resetStreams breaks a link for a moment, so that requests are under way when the streams break.
+// resetStreams breaks a link for a moment, so that requests are in flight when the streams break.
 func resetStreams(r *round, e Event) {
 	e.For = 5 * time.Millisecond
 	breakLink(func(n *simnet.Net, a, b *simnet.Host) {

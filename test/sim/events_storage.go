@@ -53,7 +53,7 @@ func hangStorage(r *round, e Event) {
 
 func drawDiskEvent(d *drawing) (Event, bool) { return Event{Nodes: d.some(1)}, d.setup.Disks != "" }
 
-// protectSnapshot makes one file on a replica's disk undeletable for good. checkDisks looks at the
+// protectSnapshot makes one file on a replica's disk undeletable for good. checkDisks checks the
 // others.
 func protectSnapshot(r *round, e Event) {
 	r.record(e, promise.Healthy)
@@ -82,7 +82,7 @@ func forgeSnapshots(r *round, e Event) {
 	restart(r, e)
 }
 
-// plant adds files, and a damaged copy of each present file under a name that looks newer.
+// plant adds files, and a damaged copy of each existing file under a name that looks newer.
 func (d *disk) plant(files map[string][]byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -117,6 +117,6 @@ func (r *round) checkDisks() {
 	}
 }
 
-// maxVersions allows for the present whole snapshot and the last one, each with changes, and one
+// maxVersions allows for the current whole snapshot and the last one, each with changes, and one
 // that can't be deleted.
 const maxVersions = 5

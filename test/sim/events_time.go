@@ -39,7 +39,7 @@ func delay(r *round, e Event) {
 		p.Host.SetDelay(e.By)
 		time.Sleep(e.For)
 		p.Host.SetDelay(0)
-		time.Sleep(e.By) // the last messages are under way
+		time.Sleep(e.By) // the last messages are in flight
 	})
 }
 

@@ -32,7 +32,7 @@ type fault struct {
 	leaver    *process          // if the fault is its Close
 }
 
-// record notes the beginning of a fault.
+// record records the beginning of a fault.
 func (r *round) record(e Event, situation promise.Situation) *fault {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,7 +41,7 @@ func (r *round) record(e Event, situation promise.Situation) *fault {
 	return f
 }
 
-// repair notes the end of a fault.
+// repair records the end of a fault.
 func (r *round) repair(f *fault) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

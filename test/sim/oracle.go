@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// The yardstick is a single replica with the same rule. The checker doesn't know exactly when each
+// The oracle is a single replica with the same rule. The checker doesn't know exactly when each
 // charge has reached the owner, so it computes the least and the most that such a replica could
 // have used.
 //

@@ -75,7 +75,7 @@ func label(p *process) string {
 var labelledStacks = regexp.MustCompile(`(?m)^(\d+) @.*\n# labels: \{"` + processLabel + `":"(\w+)"`)
 
 // countLastingGoroutines returns the fewest goroutines that each label has at some moments. Between
-// regions, pings and other periodic calls are often under way, and each has goroutines at both
+// regions, pings and other periodic calls are often in flight, and each has goroutines at both
 // ends. At the return, all are waiting.
 func (r *round) countLastingGoroutines() map[string]int {
 	synctest.Wait()

@@ -9,7 +9,7 @@ import (
 // The schedule says which replicas a fault hits. The views of the replicas say which keys those
 // hold.
 
-// pollInterval is the time between two looks at the views. A view lasts for at least 50 ms.
+// pollInterval is the time between two polls of the views. A view lasts for at least 50 ms.
 const pollInterval = 25 * time.Millisecond
 
 // view says where a replica has placed the keys for some time.
@@ -20,7 +20,7 @@ type view struct {
 	holders [][2]string // the owner and the standby of each key
 }
 
-// pollViews notes the views of the replicas.
+// pollViews records the views of the replicas.
 func (r *round) pollViews() {
 	if r.loadBegan == 0 {
 		return // there are no keys yet
@@ -40,7 +40,7 @@ func (r *round) pollViews() {
 	}
 }
 
-// takers returns the names of the members that take partitions in the present view of a process.
+// takers returns the names of the members that take partitions in the current view of a process.
 func (p *process) takers() string {
 	var names []string
 	for _, m := range p.Status().Members {
@@ -51,13 +51,13 @@ func (p *process) takers() string {
 	return strings.Join(names, " ")
 }
 
-// locate returns the owner and the standby of a key in the present view of a process.
+// locate returns the owner and the standby of a key in the current view of a process.
 func (p *process) locate(k *key) [2]string {
 	l := p.Locate(k.rule, k.name)
 	return [2]string{l.Assigned, l.Standby}
 }
 
-// placement returns the holders of all keys in the present view of a process.
+// placement returns the holders of all keys in the current view of a process.
 func (r *round) placement(p *process, members string) [][2]string {
 	if i := slices.IndexFunc(r.views, func(v *view) bool { return v.members == members }); i >= 0 {
 		return r.views[i].holders

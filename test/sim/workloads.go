@@ -29,10 +29,9 @@ type workload struct {
 	stays   time.Duration              // if not 0, a client goes away after a random time of up to this
 	lower   func(limits string) string // the limit after the event "change limit"
 
-	// check replaces the yardstick, for keys that it doesn't fit.
+	// check replaces the oracle, for keys that it doesn't fit.
 	check func(t *trial)
-	// audit looks at a key in the calm cluster at the end. By default, that is a Peek like any
-	// other.
+	// audit checks a key in the calm cluster at the end. By default, that is a Peek like any other.
 	audit func(c *client)
 }
 
@@ -214,7 +213,7 @@ func takeAll(c *client) {
 	k, other := c.key, new(call)
 	charges := []bucket.Charge{{Rule: k.rule, Key: k.name, Tokens: 1}, {Rule: k.other.rule, Key: k.other.name, Tokens: 1}}
 	decisions := make(bucket.Decisions, len(charges))
-	// It may look at the keys, charge them one after the other, and refund.
+	// It may peek at the keys, charge them one after the other, and refund.
 	made := c.do(call{method: takeAllMethod, cost: 1, tokens: 1, timeout: 4 * c.timeout(), other: other}, func(ctx context.Context, made *call) {
 		var all bucket.Decisions
 		all, made.err = c.asker.TakeAll(ctx, charges)
@@ -250,7 +249,7 @@ func takeAndSettle(c *client, estimate int64, after time.Duration) {
 	})
 }
 
-// blockAndReset does what an operator does, and looks at the effect.
+// blockAndReset does what an operator does, and checks the effect.
 func blockAndReset(c *client) {
 	block(c)
 	c.take(1)

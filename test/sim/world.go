@@ -147,7 +147,7 @@ func (w *world) equip(p *process) {
 	w.clocks = append(w.clocks, p.clock)
 }
 
-// stepAllClocks steps the wall clocks of all present and future processes.
+// stepAllClocks steps the wall clocks of all current and future processes.
 func (w *world) stepAllClocks(by time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -28,7 +28,7 @@ type conn struct {
 	in     bytes.Buffer
 
 	readBy, writeBy deadline
-	writing         bool // a Write is under way, and the next has to wait
+	writing         bool // a Write is in progress, and the next has to wait
 
 	up     bool          // the stream is open
 	fin    bool          // the peer has closed, and in is complete
@@ -115,7 +115,7 @@ func (c *conn) writeErrLocked() error {
 	return nil
 }
 
-// Close implements net.Conn. The peer reads the bytes that are under way, and then io.EOF.
+// Close implements net.Conn. The peer reads the bytes that are in flight, and then io.EOF.
 func (c *conn) Close() error {
 	c.host.net.mu.Lock()
 	defer c.host.net.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // deadLocked reports whether this end can send nothing more.
 func (c *conn) deadLocked() bool { return c.closed || c.reset != 0 }
 
-// abortLocked ends c like the kernel after the end of a process: the peer gets a reset, behind
-// all bytes that are under way.
+// abortLocked ends c like the kernel after the end of a process: the peer gets a reset, behind all
+// bytes that are in flight.
 func (c *conn) abortLocked() {
 	if c.deadLocked() {
 		return
@@ -36,7 +36,7 @@ func (c *conn) endLocked() {
 	c.cond.Broadcast()
 }
 
-// resetLocked breaks this end. Bytes that are under way to the peer are lost.
+// resetLocked breaks this end. Bytes that are in flight to the peer are lost.
 func (c *conn) resetLocked(why syscall.Errno) {
 	c.reset = why
 	c.wire = nil

@@ -155,7 +155,7 @@ func TestRestartOfAHostThatIsUpResetsItsStreams(t *testing.T) {
 func TestCutHoldsBytesAndHealDeliversThem(t *testing.T) {
 	bubble(t, func(t *testing.T, n *simnet.Net, a, b *simnet.Host) {
 		c, s := stream(t, a, b)
-		say(t, c, "one ") // under way at the cut
+		say(t, c, "one ") // in flight at the cut
 		n.Cut(a, b)
 		say(t, c, "two")
 		say(t, s, "three")

@@ -68,7 +68,7 @@ func (h *Host) RefuseStreams(refuses bool) {
 }
 
 // Reset breaks every open stream between a and b, like a firewall that has lost its state. Both
-// ends read ECONNRESET at once, and bytes under way are lost. New streams can be opened at once.
+// ends read ECONNRESET at once, and bytes in flight are lost. New streams can be opened at once.
 func (n *Net) Reset(a, b *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,7 +81,7 @@ func (n *Net) Reset(a, b *Host) {
 }
 
 // Forget silences every open stream between a and b for good, like a NAT that has lost its table
-// and drops what it doesn't know. Neither end hears of it. New streams can be opened at once.
+// and drops what it doesn't know. Neither end learns of it. New streams can be opened at once.
 func (n *Net) Forget(a, b *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -137,7 +137,7 @@ func (n *Net) blockedLocked(l link) bool {
 // mutedLocked is blockedLocked for packets.
 func (n *Net) mutedLocked(l link) bool { return n.blockedLocked(l) || n.mutes[l] }
 
-// resumeLocked sends the bytes that a broken link has held back, and the bytes that were under way
+// resumeLocked sends the bytes that a broken link has held back, and the bytes that were in flight
 // when the link broke.
 func (n *Net) resumeLocked(l link) {
 	if n.blockedLocked(l) {

@@ -26,8 +26,8 @@ func (h *Host) killLocked() {
 	}
 }
 
-// Crash switches the host off. All packets and bytes to and from the host are lost, also those
-// under way. The peers hear nothing: their streams fall silent, and their dials hang. Writes of the
+// Crash switches the host off. All packets and bytes to and from the host are lost, also those in
+// flight. The peers receive nothing: their streams fall silent, and their dials hang. Writes of the
 // crashed program seem to succeed.
 func (h *Host) Crash() {
 	h.net.mu.Lock()

@@ -67,7 +67,7 @@ func TestPacketsArriveAfterTheLatencyOrNever(t *testing.T) {
 			t.Errorf("ReadFrom() = %q from %v after %v, want ping from 10.0.0.1:7946 after %v", buf[:size], sender, time.Since(sent), latency)
 		}
 		lost := func(before func()) {
-			from.send("lost", b) // under way
+			from.send("lost", b) // in flight
 			before()
 			from.send("lost", b)
 			time.Sleep(time.Second)

@@ -225,7 +225,7 @@ func TestErrorsOfListenAndDial(t *testing.T) {
 func TestAListenerThatClosesWhileAStreamOpens(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *simnet.Net, a, b *simnet.Host) {
 		l := listen(t, b, ":7000")
-		c, err := a.Dial(t.Context(), "10.0.0.2:7000") // b hears of that in 3 ms
+		c, err := a.Dial(t.Context(), "10.0.0.2:7000") // b learns of that in 3 ms
 		ok(t, err)
 		defer c.Close()
 		ok(t, l.Close())

@@ -65,7 +65,7 @@ func (c *conn) armLocked() {
 	}
 }
 
-// resendLocked sends all segments that are under way again.
+// resendLocked sends all segments that are in flight again.
 func (c *conn) resendLocked(at time.Time) {
 	for i := range c.wire {
 		c.wire[i].at = at

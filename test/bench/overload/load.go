@@ -138,7 +138,7 @@ func (l *load) get(url, key string) (status int) {
 
 func (l *load) sleepUntil(t time.Duration) { sleep(l.ctx, t-time.Since(l.began)) }
 
-// stop waits for the requests that are under way.
+// stop waits for the requests that are in flight.
 func (l *load) stop() {
 	l.cancel()
 	l.length = time.Since(l.began)

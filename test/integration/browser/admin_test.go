@@ -31,7 +31,7 @@ func (p page) submit(selector string) {
 	p.click(selector)
 	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
-	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // the question fails while the page is replaced
+	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // the query fails while the page is replaced
 		if isNew, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`!window.isOld && document.readyState == "complete"`)); err == nil && isNew {
 			return
 		}

@@ -101,7 +101,7 @@ func cors(next http.Handler) http.Handler {
 }
 
 // rush charges all tokens immediately before the first GET of /rush. So this request is denied,
-// also if the client is slow.
+// even if the client is slow.
 func (a *api) rush(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && r.URL.Path == "/rush" {
@@ -123,7 +123,7 @@ func (a *api) record(next http.Handler) http.Handler {
 	})
 }
 
-// recorder notes a visit when the response begins.
+// recorder records a visit when the response begins.
 type recorder struct {
 	http.ResponseWriter
 	a *api

@@ -24,9 +24,9 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// underWay is the longest time from a refusal to the arrival of the last request that was under
-// way: the refusal travels to a replica, the block to the owner, the last turn to another replica,
-// and its request to the provider.
+// inFlight is the longest time from a refusal to the arrival of the last request that was in
+// flight: the refusal travels to a replica, the block to the owner, the last turn to another
+// replica, and its request to the provider.
 const underWay = 4 * sim.Latency
 
 // provider is an http.RoundTripper that stands for an API. During an outage it refuses all

@@ -39,7 +39,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// snippet returns a block of code in a language from a page of the docs. The first has the place 0.
+// snippet returns a block of code in a language from a page of the docs. index starts at 0.
 func snippet(t *testing.T, page, language string, place int) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, "docs", page))

@@ -247,7 +247,7 @@ func checkEchoes(t *testing.T, server *httptest.Server) {
 	}
 }
 
-// gin's Context.Stream needs http.CloseNotifier, with the limit outside or inside, also if the
+// gin's Context.Stream needs http.CloseNotifier, with the limit outside or inside, even if the
 // charge depends on the response.
 func TestGinStream(t *testing.T) {
 	gin.SetMode(gin.ReleaseMode)

@@ -12,6 +12,6 @@
 // complete after kill -9, too. All times are CLOCK_MONOTONIC, which all processes of a machine
 // share.
 //
-// The replicas may have to wait for the CPU. Each notes in its journal when it was paused, and the
-// judge treats that as a fault with its own bound. No scenario is repeated.
+// The replicas may have to wait for the CPU. Each records in its journal when it was paused, and
+// the judge treats that as a fault with its own bound. No scenario is repeated.
 package hosts

@@ -65,7 +65,7 @@ func openJournal(name string) (*journal, error) {
 	return &journal{count: (*atomic.Uint64)(unsafe.Pointer(&memory[0])), records: unsafe.Slice(first, maxRecords)}, nil
 }
 
-// begin notes the beginning of a request. begin panics if the journal is full.
+// begin records the beginning of a request. begin panics if the journal is full.
 func (j *journal) begin(key int) *record {
 	r := &j.records[j.count.Add(1)-1]
 	r.key = uint32(key)
@@ -73,7 +73,7 @@ func (j *journal) begin(key int) *record {
 	return r
 }
 
-// end notes the result of the request.
+// end records the result of the request.
 func (r *record) end(o judge.Outcome, degraded bool) {
 	r.to = clock()
 	flags := uint32(o) | endedFlag
@@ -83,7 +83,7 @@ func (r *record) end(o judge.Outcome, degraded bool) {
 	r.flags.Store(flags)
 }
 
-// stall notes that the process was paused until now.
+// stall records that the process was paused until now.
 func (j *journal) stall(from time.Duration) {
 	r := j.begin(stallKey)
 	r.from = from

@@ -112,8 +112,8 @@ func (l *load) askAlone(ctx context.Context, t target) {
 	}
 }
 
-// ask sends one request. A closed node decides by a local share that no replica hears of, so such a
-// decision tells nothing about the limit.
+// ask sends one request. A closed node decides by a local share that no replica learns of, so such
+// a decision tells nothing about the limit.
 func (l *load) ask(t target) {
 	r := l.journal.begin(t.number)
 	d, err := l.node.Take(context.Background(), t.rule, fmt.Sprint("key ", l.Scenario, "/", t.number), 1)

@@ -15,7 +15,7 @@ type Replica struct {
 	load    *load // nil if no load runs
 }
 
-// OpenJournal creates the journal, and from then on notes there when the process is paused.
+// OpenJournal creates the journal, and from then on records there when the process is paused.
 func (r *Replica) OpenJournal(name string, _ *child.None) (err error) {
 	r.journal, err = openJournal(name)
 	if err != nil {
@@ -51,10 +51,10 @@ func (r *Replica) Close(none child.None, result *child.None) error {
 	return r.Server.Close(none, result)
 }
 
-// clockCheckInterval is the time between two looks at the clock.
+// clockCheckInterval is the time between two readings of the clock.
 const clockCheckInterval = 5 * time.Millisecond
 
-// watch notes in the journal when the process was paused. It runs as long as the process.
+// watch records in the journal when the process was paused. It runs as long as the process.
 func watch(j *journal) {
 	for {
 		due := clock() + clockCheckInterval

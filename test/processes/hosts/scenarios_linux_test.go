@@ -41,7 +41,7 @@ var scenarios = []scenario{
 		time.Sleep(6 * time.Second)
 		l.hosts[1].signal(syscall.SIGCONT)
 	}},
-	// Gossip and requests take other ways.
+	// Gossip and requests take different routes.
 	{"one link cut for 6 s", promise.Healthy, func(l *testbed) {
 		l.hosts[0].cut(l.hosts[1])
 		l.hold(6 * time.Second)

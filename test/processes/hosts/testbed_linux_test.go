@@ -15,7 +15,7 @@ import (
 
 // testbed is a bridge with five hosts.
 type testbed struct {
-	*testing.T        // the present subtest
+	*testing.T        // the current subtest
 	prefix     string // of the names of the namespaces
 	dir        string // of journals and logs
 	snapshots  string // the directory that all replicas share

@@ -57,7 +57,7 @@ func (c *testCluster) check(err error) {
 }
 
 // wantCounts waits for the running replicas, and compares the counts with the table of promises. No
-// charge was under way in the situation.
+// charge was in flight in the situation.
 func (c *testCluster) wantCounts(s promise.Situation) {
 	c.Helper()
 	began := time.Now()

@@ -78,7 +78,7 @@ type State struct {
 	Overrides []cluster.OverrideInfo
 }
 
-// State returns the present state.
+// State returns the current state.
 func (s *Server) State(_ child.None, state *State) error {
 	*state = State{s.Node.Metrics(), s.Node.Status(), s.Node.Overrides()}
 	return nil

@@ -122,7 +122,7 @@ func (m *measurement) endLoad() (err error) {
 	return nil
 }
 
-// nextPhase returns the results of the present phase at all replicas, and begins another.
+// nextPhase returns the results of the current phase at all replicas, and begins another.
 func (m *measurement) nextPhase() (*Phase, error) {
 	each, err := child.CallAll[child.None, Phase](m.all, "NextPhase", child.Same(child.None{}))
 	if err != nil {

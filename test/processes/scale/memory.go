@@ -21,7 +21,7 @@ type memoryWatch struct {
 	peak Memory
 }
 
-// watch looks at the memory until the end of the process.
+// watch polls the memory until the end of the process.
 func (w *memoryWatch) watch() {
 	for range time.Tick(10 * time.Millisecond) {
 		now := readMemory()

@@ -98,7 +98,7 @@ func (r *Replica) StopLoad(child.None, *child.None) error {
 	return nil
 }
 
-// NextPhase returns the results of the present phase, and begins another.
+// NextPhase returns the results of the current phase, and begins another.
 func (r *Replica) NextPhase(_ child.None, ended *Phase) error {
 	peak := r.memory.reset()
 	r.mu.Lock()

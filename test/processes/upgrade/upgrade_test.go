@@ -54,7 +54,7 @@ func buildNext(t *testing.T) (program string) {
 // service is a cluster whose keys have all used the same number of tokens.
 type service struct {
 	t         *testing.T
-	written   string // the directory in which the next release notes its messages
+	written   string // the directory in which the next release records its messages
 	snapshots string
 	replicas  map[string]*process
 	used      int64

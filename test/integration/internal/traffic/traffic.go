@@ -169,7 +169,7 @@ func (tr *Traffic) ask(key int) judge.Request {
 	return r
 }
 
-// SwitchTo sends all further requests to another URL. No event may be under way.
+// SwitchTo sends all further requests to another URL. No event may be in progress.
 func (tr *Traffic) SwitchTo(base string) { tr.base = base }
 
 // SidecarHasMembers reports whether the metrics of a sidecar show a cluster of n members.

@@ -24,7 +24,7 @@ func Append(b []byte, m proto.Message) []byte {
 	_ = protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
 		if inner, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok && inner.IsValid() {
 			inner.SetUnknown(newField)
-			note(inner)
+			record(inner)
 		}
 		return nil
 	})
@@ -35,8 +35,9 @@ func Append(b []byte, m proto.Message) []byte {
 	return b
 }
 
-// note tells the test which messages had the field: by an empty file for each type and kind.
-func note(m protoreflect.Message) {
+// record creates an empty file for each type and kind, which tells the test which messages had the
+// field.
+func record(m protoreflect.Message) {
 	name := string(m.Descriptor().Name())
 	if about, ok := m.Interface().(*PartitionMessage); ok {
 		name = fmt.Sprint(about.Kind)
