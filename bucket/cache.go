@@ -37,7 +37,8 @@ func (c *Cache) Rule(name, text string) (*Rule, error) {
 	if rule != nil {
 		return rule, nil
 	}
-	key := ruleText{strings.Clone(name), strings.Clone(text)} // they may be parts of a large string
+	// Clone the arguments, so that the cache doesn't pin a larger string that contains them.
+	key := ruleText{strings.Clone(name), strings.Clone(text)}
 	rule, err := ParseRule(key.name, key.text)
 	if err != nil {
 		return nil, err
@@ -52,7 +53,8 @@ func (c *Cache) add(key ruleText, rule *Rule) {
 	if c.rules == nil {
 		c.rules = map[ruleText]*Rule{}
 	}
-	// Dropping the oldest rule instead would miss every time if tenants ask in turn.
+	// Evict a random rule. Evicting the oldest would make every lookup miss if tenants send
+	// requests in round-robin order.
 	for random := range c.rules {
 		if len(c.rules) < cmp.Or(c.MaxRules, defaultMaxRules) {
 			break

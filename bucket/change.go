@@ -67,7 +67,9 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("bucket: rule %q: %w", shorten(r.FullName(), 100), err)
 	}
-	if len(next.checkSlack()) > 0 { // an operator who lowers a limit in a hurry shouldn't get an error
+	// Drop a slack that no longer fits: an operator who lowers a limit in a hurry shouldn't get an
+	// error.
+	if len(next.checkSlack()) > 0 {
 		next.slack = 0
 	}
 	if c.HasMode {
@@ -76,7 +78,7 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 	return next.complete(nil)
 }
 
-// indexOf returns the place of the limit that a limit of a Change stands for.
+// indexOf returns the index in r.limits of the limit that l, a limit of a Change, refers to.
 func (r *Rule) indexOf(l Limit) (int, error) {
 	var indexes []int
 	for i, own := range r.limits[:r.firstPenalty()] {
@@ -98,8 +100,8 @@ func (r *Rule) indexOf(l Limit) (int, error) {
 	return 0, fmt.Errorf("%s is not one of its limits; change only the count and the burst of %v", l.namedText(), has)
 }
 
-// standsFor reports whether l differs from a limit of a rule only in its numbers, and in what it
-// leaves out.
+// matches reports whether l, a limit of a Change, refers to the rule's limit own. It ignores Count
+// and Burst, and also Name, FirstDay and Zone if l omits them.
 func (l Limit) standsFor(own Limit) bool {
 	l.Count, l.Burst = own.Count, own.Burst
 	if l.Name == "" {

@@ -82,7 +82,7 @@ func (ds Decisions) Allowed() bool {
 func (ds Decisions) RetryAfter() time.Duration {
 	var longest time.Duration
 	for _, d := range ds {
-		if !d.Allowed { // a rule in the mode Shadow has a RetryAfter too, but makes nobody wait
+		if !d.Allowed { // ignore the RetryAfter of rules in Shadow mode, which delay nobody
 			longest = max(longest, d.RetryAfter)
 		}
 	}

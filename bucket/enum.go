@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// enum gives each value of a type a word.
+// enum converts between the values of an enumerated type and their names.
 type enum[T ~uint8] struct {
 	kind  string   // the name of the type in errors
-	words []string // by value
+	words []string // names, indexed by value
 }
 
 func (e enum[T]) string(value T) string {
@@ -33,7 +33,7 @@ func (e enum[T]) marshal(value T) ([]byte, error) {
 	return []byte(e.words[value]), nil
 }
 
-// parse ignores case and additional spaces.
+// parse returns the value with the given name, ignoring case and extra spaces.
 func (e enum[T]) parse(text string) (value T, err error) {
 	i := slices.Index(e.words, strings.ToLower(strings.Join(strings.Fields(text), " ")))
 	if i < 0 {
@@ -51,7 +51,7 @@ func (e enum[T]) unmarshal(text []byte, value *T) error {
 	return nil
 }
 
-// choice returns "a, b or c".
+// listChoices returns all names in the form "a, b or c".
 func (e enum[T]) choice() string {
 	last := len(e.words) - 1
 	return strings.Join(e.words[:last], ", ") + " or " + e.words[last]

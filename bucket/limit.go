@@ -95,14 +95,14 @@ func (l Limit) Capacity() int64 {
 	return l.Burst
 }
 
-// spec returns the limit without its name.
+// spec converts the limit to a limit.Spec, which has no name.
 func (l Limit) spec() limit.Spec {
 	zone := l.Zone
 	if zone == "UTC" && l.Calendar {
 		zone = ""
 	}
 	return limit.Spec{
-		Kind:     limit.Kind(l.Algorithm), // both types have the same numbers
+		Kind:     limit.Kind(l.Algorithm), // both enums use the same values
 		Aligned:  l.Aligned,
 		Calendar: l.Calendar,
 		FirstDay: uint8(min(uint(l.FirstDay), math.MaxUint8)), // package limit rejects days above 31

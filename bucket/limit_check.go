@@ -45,8 +45,8 @@ func (l Limit) problems() (problems []string) {
 	return problems
 }
 
-// isWindowWithBurst reports whether a window holds more than its Count. Package limit allows that,
-// but only for the buckets of a limit that was lowered.
+// isWindowWithBurst reports whether l is a window whose capacity exceeds its Count. Users can't
+// create such a limit; package limit accepts it only for the buckets of a lowered limit.
 func (l Limit) isWindowWithBurst() bool { return !l.Algorithm.isBucket() && l.Capacity() > l.Count }
 
 // isZone reports whether this machine knows the time zone.
@@ -55,7 +55,7 @@ func isZone(name string) bool {
 	return err == nil
 }
 
-// isPrintable reports whether s can stand in an HTTP header.
+// isPrintable reports whether s is printable ASCII, and thus safe in an HTTP header.
 func isPrintable(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 }

@@ -41,7 +41,7 @@ func ParseLimits(s string) ([]Limit, error) {
 	return limits, nil
 }
 
-// parts returns the texts between separators. Quoted separators are text.
+// splitParts splits s at each comma, semicolon and bar that is outside double quotes.
 func parts(s string) (texts []string) {
 	start, quoted := 0, false
 	for i := 0; i < len(s); i++ {
@@ -89,7 +89,7 @@ func parseLimit(text string) (Limit, *ParseError) {
 	return l, p.parseErr
 }
 
-// aboutNames is the remedy for a name in the wrong place.
+// misplacedNameHint is appended to an error if the text seems to begin with "name:".
 const aboutNames = "; pass the rule's name as the first argument of ParseRule; to name a limit, use =, as in daily = 100/day"
 
 func (p *limitParser) count() int64 {
@@ -103,7 +103,7 @@ func (p *limitParser) count() int64 {
 			hint = "; add the missing limit, or remove any extra separator"
 		case strings.EqualFold(word, "concurrent"):
 			hint = "; write the count first, as in 2 concurrent"
-		case isRulePart(strings.ToLower(word)): // ParseRule reads the word itself
+		case isRulePart(strings.ToLower(word)): // a setting where a limit is expected
 			hint = "; only ParseRule reads " + word
 		case isLimitWord(word):
 			hint = "; " + word + " must follow the unit, without a separator"
@@ -113,19 +113,20 @@ func (p *limitParser) count() int64 {
 	return count
 }
 
-// isLimitWord reports whether a word may follow the unit of a limit.
+// isModifier reports whether a word may follow the unit of a limit.
 func isLimitWord(word string) bool {
 	word = strings.ToLower(word)
 	_, err := algorithms.parse(word)
 	return err == nil || slices.Contains([]string{"burst", "aligned", "calendar", "from", "in"}, word)
 }
 
-// isRulePart reports whether a word begins a part of a rule.
+// isSettingKeyword reports whether word introduces a setting or a penalty in the text of a rule.
 func isRulePart(word string) bool {
 	return slices.Contains([]string{"penalty", "policy", "mode", "slack", "low priority"}, word)
 }
 
-// period returns the number before the unit, or 0.
+// period reads the period into l.Per. It returns the number before the unit, or 0 if there is none
+// or the period is a Go duration.
 func (p *limitParser) period(l *Limit) (multiple int64) {
 	start := p.next()
 	if d, err := time.ParseDuration(p.word()); err == nil && d > 0 {
@@ -168,8 +169,8 @@ func (p *limitParser) unit() time.Duration {
 	return 0
 }
 
-// abbreviates reports whether short has the first letter of name, and further letters of name in
-// their order, as hr and mins do.
+// abbreviates reports whether short is a subsequence of name with the same first letter, such as
+// "hr" for "hours".
 func abbreviates(short, name string) bool {
 	if short == "" || short[0] != name[0] {
 		return false
@@ -184,7 +185,7 @@ func abbreviates(short, name string) bool {
 	return true
 }
 
-// words reads how to count.
+// modifiers reads the words after the period, such as "sliding" or "burst 20", into l.
 func (p *limitParser) words(l *Limit) {
 	chosen := false
 	for start := p.next(); start < len(p.text); start = p.next() {
@@ -214,7 +215,7 @@ func (p *limitParser) words(l *Limit) {
 	}
 }
 
-// above0 reads a number above 0.
+// positiveNumber reads a number above 0. what describes the number in the error.
 func (p *limitParser) above0(what string) int64 {
 	start := p.next()
 	n, _ := p.number()
@@ -254,7 +255,7 @@ func (p *limitParser) word() string {
 
 func (p *limitParser) letters() string { return p.take(unicode.IsLetter) }
 
-// accept reads the word if the text goes on with it.
+// accept consumes word if it comes next, ignoring case, and reports whether it did.
 func (p *limitParser) accept(word string) bool {
 	end := p.next() + len(word)
 	if end > len(p.text) || !strings.EqualFold(p.text[p.at:end], word) {
@@ -264,7 +265,7 @@ func (p *limitParser) accept(word string) bool {
 	return true
 }
 
-// take reads characters as long as they are accepted.
+// readWhile consumes and returns the characters up to the first one that isn't accepted.
 func (p *limitParser) take(accepted func(rune) bool) string {
 	rest := p.text[p.at:]
 	taken := rest[:len(rest)-len(strings.TrimLeftFunc(rest, accepted))]
@@ -272,13 +273,13 @@ func (p *limitParser) take(accepted func(rune) bool) string {
 	return taken
 }
 
-// next skips spaces, and returns the offset after them.
+// skipSpace skips spaces, and returns the offset after them.
 func (p *limitParser) next() int {
 	p.take(unicode.IsSpace)
 	return p.at
 }
 
-// quote returns the word at an offset, for an error.
+// quote returns the word at the given offset in quotes, for an error message.
 func (p *limitParser) quote(at int) string {
 	word := p.text[at:]
 	if word == "" {
@@ -302,7 +303,7 @@ func (p *limitParser) fail(at int, format string, args ...any) {
 	p.at = len(p.text)
 }
 
-// shorten cuts s to at most n bytes, between two characters.
+// shorten truncates s to at most n bytes at a character boundary, and marks a cut with "…".
 func shorten(s string, n int) string {
 	if len(s) <= n {
 		return s

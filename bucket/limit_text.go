@@ -16,7 +16,7 @@ var units = [...]struct {
 	{"minute", time.Minute},
 	{"hour", time.Hour},
 	{"day", Day},
-	{"week", Week}, // only with the word calendar
+	{"week", Week}, // printed only for calendar limits
 	{"month", Month},
 	{"year", year},
 }
@@ -29,7 +29,7 @@ func (l Limit) String() string {
 	return l.text()
 }
 
-// text returns the canonical form in the syntax, without the name.
+// text returns the limit in canonical rule syntax, without its name.
 func (l Limit) text() string {
 	if l.Algorithm == Concurrent {
 		return strconv.FormatInt(l.Count, 10) + " concurrent"
@@ -56,7 +56,7 @@ func (l Limit) text() string {
 	return string(b)
 }
 
-// appendRate writes the period in the longest unit that divides Per.
+// appendRate appends a text such as "10 per 2 hour" to b, using the longest unit that divides Per.
 func (l Limit) appendRate(b []byte) []byte {
 	b = strconv.AppendInt(b, l.Count, 10)
 	b = append(b, " per "...)

@@ -70,6 +70,6 @@ type Limiter interface {
 	sealed
 }
 
-// sealed has the unexported method of Limiter. The middleware finds the catalog of its routes
-// through it.
+// sealed adds an unexported method to Limiter. The middleware uses that method to reach the
+// limiter's catalog of routes.
 type sealed = catalog.Holder[*Rule]

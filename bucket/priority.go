@@ -30,7 +30,7 @@ func withLowPriority(percent int) RuleOption {
 	})
 }
 
-// checkPriority explains why the rule can't have its priority.
+// checkPriority returns an error if the rule's low-priority setting is invalid.
 func (r *Rule) checkPriority() error {
 	if r.kept < 0 || r.kept > 100 {
 		return fmt.Errorf("low priority %d%%; it must be between 0 and 100 percent", r.kept)
@@ -41,7 +41,7 @@ func (r *Rule) checkPriority() error {
 	return nil
 }
 
-// kept returns a percentage of the tokens, rounded down.
+// percentOf returns a percentage of the tokens, rounded down.
 func kept(tokens int64, percent int) int64 {
 	return tokens/100*int64(percent) + tokens%100*int64(percent)/100
 }

@@ -42,7 +42,7 @@ type Rule struct {
 	penalties int     // the number of penalties
 	policy    FailurePolicy
 	slack     int64
-	kept      int // percent of the tokens; see LowPriority
+	kept      int // share of the tokens left for other requests; see LowPriority
 	mode      Mode
 }
 
@@ -86,7 +86,7 @@ func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
 	return r.complete(opts)
 }
 
-// complete applies the options, and checks and compiles the rule.
+// build applies the options, and checks and compiles the rule.
 func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
 	var errs []error
 	if r.name == "" {

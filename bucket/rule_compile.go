@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// compile translates the limits for the owners of keys, and explains all errors.
+// compile builds the limit.Rule that the owner of a key evaluates. It returns an error for each
+// problem with the rule.
 func (r *Rule) compile() (errs []error) {
 	sum := sha256.Sum256([]byte(r.name))
 	data := opaque.Rule(r)
@@ -51,7 +52,7 @@ func (r *Rule) compile() (errs []error) {
 	return errs
 }
 
-// identity returns the ID of a limit's buckets: a hash of its name, or else of its algorithm and
+// limitID returns the ID of a limit's buckets: a hash of its name, or else of its algorithm and
 // period. Replicas of different versions share buckets, so the result must never change.
 func (r *Rule) identity(index int) uint64 {
 	const limits, penalties = 1, 257
@@ -65,7 +66,7 @@ func (r *Rule) identity(index int) uint64 {
 	}
 }
 
-// explain translates an error of package limit for users.
+// explain replaces an error from package limit with messages that tell users what to fix.
 func (r *Rule) explain(err error) (errs []error) {
 	for i, l := range r.limits {
 		for _, problem := range l.problems() {
@@ -87,7 +88,8 @@ func (r *Rule) explain(err error) (errs []error) {
 	return errs
 }
 
-// checkIdentity returns an error if an earlier limit has the same buckets as the limit at a place.
+// checkUniqueID returns an error if the limit at index has the same ID as an earlier limit, so that
+// the two would share their buckets.
 func (r *Rule) checkIdentity(index int) error {
 	l := r.limits[index]
 	for i := range index {

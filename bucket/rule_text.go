@@ -27,7 +27,7 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 	return NewRule(name, p.limits, append(p.opts, opts...)...)
 }
 
-// parseParts returns an error for each invalid part.
+// parseParts parses the limits and settings in text. It returns an error for each invalid part.
 func parseParts(text string) (p ruleParser, errs []error) {
 	for i, part := range parts(text) {
 		if err := p.parse(strings.TrimSpace(part)); err != nil {
@@ -89,8 +89,8 @@ func (p *ruleParser) parse(part string) error {
 	return nil
 }
 
-// cutSetting returns the name of the setting with which a text begins, and the rest. The name is ""
-// if the text begins otherwise, or if those words are the name of a limit.
+// cutSetting splits a leading keyword, such as "policy", from the rest of text. setting is "" if
+// there is no keyword, or if the keyword names a limit, as in "policy = 5/second".
 func cutSetting(text string) (setting, rest string) {
 	setting, rest = cutWord(text)
 	if second, after := cutWord(rest); setting == "low" && second == "priority" {
@@ -128,8 +128,8 @@ func parseNamedLimit(s string) (Limit, error) {
 	return l, nil
 }
 
-// cutName cuts s at the mark into a name, quoted or not, and the rest. Without a mark, the name is
-// empty.
+// cutName splits s at the separator mark into a name, which may be quoted, and the rest. If s has
+// no separator, the name is empty.
 func cutName(s, mark string) (name, rest string, err error) {
 	if !strings.HasPrefix(s, `"`) {
 		if name, rest, found := strings.Cut(s, mark); found {
@@ -193,7 +193,8 @@ func (r *Rule) Text() string {
 	return strings.Join(parts, "; ")
 }
 
-// namedText returns the text of a limit in a rule.
+// namedText returns the limit as written in a rule: "name = text", or only the text if the limit
+// has no name.
 func (l Limit) namedText() string {
 	if l.Name == "" {
 		return l.text()

@@ -28,7 +28,7 @@ func WithSlack(tokens int64) RuleOption {
 // Slack returns the slack in tokens, or 0 for an exact rule. See WithSlack.
 func (r *Rule) Slack() int64 { return r.slack }
 
-// checkSlack explains why the rule can't have its slack.
+// checkSlack returns an error for each reason why the rule's slack is invalid.
 func (r *Rule) checkSlack() (errs []error) {
 	if r.slack == 0 {
 		return nil
@@ -50,7 +50,7 @@ func (r *Rule) checkSlack() (errs []error) {
 	return errs
 }
 
-// whyNoSlack returns "" for the algorithms that can have slack.
+// whyNoSlack returns the reason why an algorithm doesn't support slack, or "" if it does.
 func whyNoSlack(a Algorithm) string {
 	switch a {
 	case SlidingLog:

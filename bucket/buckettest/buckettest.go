@@ -41,19 +41,19 @@ type T interface {
 // cluster, such as bucket.ErrNoOwner, embed the Limiter and override a method.
 type Limiter struct {
 	//lint:ignore U1000 package catalog reaches it through a promoted method
-	routes // the limits that httpmw and grpcmw have made on this limiter
+	routes // the routes that httpmw and grpcmw registered with this limiter
 	t      T
 
 	mu       sync.Mutex
 	denials  []denial
-	charged  map[account]int64 // in tokens, or in running requests
+	charged  map[account]int64 // charged tokens, or running requests
 	blocked  map[account]time.Time
-	receipts map[uint64]string // the keys of the receipts that are still unused, by their numbers
+	receipts map[uint64]string // the key of each unused receipt, by receipt number
 	issued   uint64            // the number of the last receipt
-	asked    map[account]bool  // the keys of all decisions
-	keys     map[account]bool  // of DenyKey
-	named    map[name]bool     // by the test
-	known    map[name]bool     // from the code under test
+	asked    map[account]bool  // keys that the code under test requested
+	keys     map[account]bool  // keys passed to DenyKey
+	named    map[name]bool     // rules and limits that the test named
+	known    map[name]bool     // rules and limits that the code under test uses
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
@@ -65,10 +65,10 @@ var _ bucket.Limiter = (*Limiter)(nil)
 
 type account struct{ rule, key string }
 
-// name names a rule, or one of its limits.
+// name identifies a rule, or one of its limits.
 type name struct{ rule, limit string }
 
-// denial is a call of Deny, DenyKey or DenyLimit.
+// denial records a call to Deny, DenyKey or DenyLimit.
 type denial struct {
 	name
 	key        *string // nil for all keys
@@ -131,7 +131,7 @@ func (l *Limiter) Charged(rule, key string) int64 {
 	return l.charged[account{rule, key}]
 }
 
-// learn notes the names of a rule and of its limits. l.mu is held.
+// recordNames records that the code under test uses the rule and its limits. l.mu must be held.
 func (l *Limiter) learn(rule *bucket.Rule) {
 	l.known[name{rule: rule.Name()}] = true
 	for _, limit := range slices.Concat(rule.Limits(), rule.Penalties()) {
@@ -139,8 +139,8 @@ func (l *Limiter) learn(rule *bucket.Rule) {
 	}
 }
 
-// checkNames fails the test for each unknown name. It waits for the end of the test, because a test
-// may deny a rule before the code under test first shows it.
+// checkNames fails the test for each rule, limit or key that the test named and the code under test
+// never used. It runs at the end of the test, because a test may deny a rule before its first use.
 func (l *Limiter) checkNames() {
 	l.t.Helper()
 	l.mu.Lock()
@@ -155,7 +155,7 @@ func (l *Limiter) checkNames() {
 			l.t.Errorf("buckettest: the test denies the key %q under the rule %q, but no request had that key", a.key, a.rule)
 		}
 	}
-	limits := map[string][]string{} // by rule
+	limits := map[string][]string{} // limit names by rule name
 	for n := range l.known {
 		if n.limit != "" {
 			limits[n.rule] = append(limits[n.rule], n.limit)

@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/spent"
 )
 
-// This file has the methods of bucket.Limiter.
+// This file implements bucket.Limiter.
 
 // Take charges the tokens, unless the request is denied.
 func (l *Limiter) Take(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
@@ -43,7 +43,7 @@ func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) (bucket.
 		}
 		decisions[i] = l.decide(c.Rule, c.Key, c.Tokens)
 		if decisions[i].Allowed {
-			decisions[i] = l.decide(c.Rule, c.Key, 0) // in case another charge is denied
+			decisions[i] = l.decide(c.Rule, c.Key, 0) // show the uncharged state if another key denies
 		}
 	}
 	if !decisions.Allowed() {
@@ -230,10 +230,10 @@ func (l *Limiter) Block(ctx context.Context, rule *bucket.Rule, key string, d ti
 // InForce returns the rule unchanged, because the fake has no overrides.
 func (l *Limiter) InForce(rule *bucket.Rule, _ string) *bucket.Rule { return rule }
 
-// For all methods below, l.mu is held.
+// All methods below require l.mu to be held.
 
-// check fails the test unless the rule fits the call. needsSlots says whether the call is for
-// running requests.
+// check fails the test if the rule is nil or of the wrong kind. needsSlots is true if the call
+// requires a concurrency limit.
 func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, needsSlots bool) error {
 	if rule == nil || rule.Name() == "" {
 		return l.fail("%w", bucket.ErrNilRule)
@@ -293,8 +293,8 @@ func isCounted(rule *bucket.Rule, d bucket.Decision) bool {
 	return d.Reason == bucket.NotDenied && rule.Mode() != bucket.Off
 }
 
-// denialOf returns the denial by a block, by the cost, or else by the latest call of the test that
-// concerns the key.
+// denialOf returns the denial of a request, if any. It checks for a block, then for a cost above
+// the capacity, and then for the latest matching call to Deny, DenyKey or DenyLimit.
 func (l *Limiter) denialOf(rule *bucket.Rule, key string, tokens int64) (_ bucket.Decision, isDenied bool) {
 	denied := func(reason bucket.Reason, limit bucket.Limit, wait time.Duration) (bucket.Decision, bool) {
 		return bucket.Decision{Reason: reason, Limit: limit, RetryAfter: wait, ResetAfter: wait}, true
@@ -307,7 +307,8 @@ func (l *Limiter) denialOf(rule *bucket.Rule, key string, tokens int64) (_ bucke
 	}
 	l.asked[account{rule.Name(), key}] = true
 	for _, d := range slices.Backward(l.denials) {
-		isForKey := d.key == nil || key == *d.key || key == spent.Key(*d.key) // or OnlyStatus would wait for a refund
+		// Deny the key's bucket of final costs too, or OnlyStatus would wait for a refund.
+		isForKey := d.key == nil || key == *d.key || key == spent.Key(*d.key)
 		if d.rule != rule.Name() || !isForKey {
 			continue
 		}
@@ -329,8 +330,8 @@ func (l *Limiter) blockedFor(rule *bucket.Rule, key string) time.Duration {
 	return max(0, time.Until(l.blocked[account{rule.Name(), key}]))
 }
 
-// state returns an allowed decision that shows the key after more tokens, as if all had been
-// charged just now.
+// allowedDecision returns an allowed decision that shows the key's usage plus the given tokens, as
+// if all had been charged just now.
 func (l *Limiter) state(rule *bucket.Rule, key string, more int64) bucket.Decision {
 	used := l.charged[account{rule.Name(), key}] + more
 	if rule.Mode() == bucket.Off {
