@@ -6,8 +6,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// Digest stands for a key under a rule. A Digest is a keyed hash, so strangers can't aim keys
-// at one owner. The upper half of Lo is a tag that is equal for all keys of a rule.
+// Digest identifies a key under a rule. It is a keyed hash, so attackers can't aim keys at one
+// owner. The upper half of Lo is a tag that is equal for all keys of a rule.
 type Digest struct{ Hi, Lo uint64 }
 
 // Op is the operation of a request on the buckets of a key.
@@ -20,25 +20,25 @@ const (
 	Settle            // change the charge of the Receipt to Tokens; the buckets may then have a debt
 	Block             // deny every request for the time BlockFor
 	Reset             // make every bucket of the key full, and end a block
-	Inspect           // change nothing, and answer with a Usage; see Inspection
+	Inspect           // change nothing, and answer with a Usage; see InspectRequest
 )
 
 // IsReadOnly reports whether the operation never changes a bucket.
 func (op Op) IsReadOnly() bool { return op == Peek || op == Inspect }
 
-// Request is one question to the owner of a key.
+// Request is one operation for the owner of a key to perform.
 type Request struct {
 	Rule     *limit.Rule
 	Digest   Digest
 	Tokens   int64 // at least 0
 	Op       Op
 	AtMost   bool          // Take only: charge as many tokens as every limit has, but at least 1
-	MaxWait  time.Duration // Take only: charge also tokens that come back within this time
+	MaxWait  time.Duration // Take only: queue the request if its turn is within this time
 	BlockFor time.Duration // Block only; 0 ends the block
 	Receipt  limit.Receipt // Settle only; the zero Receipt has no charge
 }
 
-// GivesBack reports whether the request can end a denial.
+// GivesBack reports whether the request returns tokens or lifts a block, and so can end a denial.
 func (r *Request) GivesBack() bool {
 	return r.Op == Reset || r.Op == Block && r.BlockFor == 0 || r.Op == Settle && r.Tokens < r.Receipt.Tokens
 }
@@ -46,29 +46,30 @@ func (r *Request) GivesBack() bool {
 // Reason says why a request is denied.
 type Reason uint8
 
-// The reasons, with the numbers of bucket.Reason. They are part of the protocol between replicas.
+// The reasons, with the same values as bucket.Reason. They are part of the protocol between
+// replicas.
 const (
 	NotDenied Reason = iota
 	ByLimit
 	ByPenalty
 	ByBlock
 	BySharedBucket
-	ByPolicy // never from a Store
+	ByPolicy // never returned by a Store
 )
 
 // Verdict is the answer to a Request. Settle and Reset are always allowed.
 type Verdict struct {
 	Allowed    bool
 	Degraded   bool   // decided without the owner
-	BySlack    bool   // admitted by an allowance of the asker; never from a Store
-	Reason     Reason // of a denial
-	Limit      uint8  // the place in Rule.Parts of the limit that denied, or is nearest to denying
+	BySlack    bool   // admitted from the asker's slack allowance; never set by a Store
+	Reason     Reason // why the request was denied
+	Limit      uint8  // index in Rule.Parts of the limit that denied, or is nearest to denying
 	Remaining  int64
 	RetryAfter time.Duration
 	ResetAfter time.Duration
 	Delay      time.Duration // how long an allowed request waits for its turn
-	Charged    int64         // tokens; negative after a refund
-	// Late is the time of the decision minus the argument now; see shard.advance. It is not
-	// sent to other replicas.
+	Charged    int64         // tokens charged; negative after a refund
+	// Late is how far the time of the decision was ahead of the caller's now; see shard.advance. It
+	// is not sent to other replicas.
 	Late time.Duration
 }

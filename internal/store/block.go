@@ -7,11 +7,12 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// The bucket of a block is a fixed window of one used token, and the window ends with the block. So
-// blocks are copied, moved and swept like all buckets.
+// A block is stored as a fixed-window bucket whose only token is used, and whose window ends when
+// the block does. So blocks are copied, moved and swept like all buckets.
 
-// blockPart is the limit of all blocks. No limit of a rule has such an ID but by chance. The period
-// is the longest possible, so a snapshot has all blocks.
+// blockPart is the limit under which all blocks are stored. Its ID is arbitrary, and unlikely to
+// collide with that of a real limit. Its period is the longest possible, so snapshots include all
+// blocks.
 var blockPart = newBlockPart()
 
 func newBlockPart() limit.Part {
@@ -22,12 +23,13 @@ func newBlockPart() limit.Part {
 	return r.Parts[0]
 }
 
-// blockID is the id of a key's block. Its tag differs from the rule's, so blocks find room while
-// the rule is flooded.
+// blockID returns the bucket ID of a key's block. Its tag differs from the rule's, so blocks have
+// their own memory bound, and can be stored even while the rule is flooded with keys.
 func blockID(d Digest) Digest { return bucketID(Digest{d.Hi, d.Lo ^ 1<<63}, &blockPart) }
 
-// block denies all requests for a key for some time. A longer block stays, so the order of blocks
-// doesn't matter. The length 0 ends the block. The result is false if the memory is full.
+// block denies all requests for a key for the given length of time. An existing longer block is
+// kept, so the order of blocks doesn't matter. The length 0 ends the block. The result is false if
+// the memory is full.
 func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool {
 	if length > 0 {
 		length = max(length, s.blocked(sh, d, now))
@@ -48,7 +50,7 @@ func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool
 	return true
 }
 
-// blocked returns the time until the block of a key ends, or 0.
+// blockedFor returns the time until the block of a key ends, or 0.
 func (s *Store) blocked(sh *shard, d Digest, now int64) time.Duration {
 	e := sh.find(blockID(d))
 	if e == nil {

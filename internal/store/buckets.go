@@ -2,22 +2,22 @@ package store
 
 import "github.com/shoal-dev/shoal/internal/limit"
 
-// bucket is a bucket of the key of a request, under one part of the rule.
+// bucket is a request's working copy of its key's bucket under one limit or penalty.
 type bucket struct {
-	id     Digest       // of the key's own entry, or of a shared entry
-	part   *limit.Part  // of the request's rule
-	before limit.Bucket // as stored
-	after  limit.Bucket // the request
-	isDue  bool         // write must store after
+	id     Digest       // ID of the key's own entry, or of a shared entry
+	part   *limit.Part  // the limit or penalty in the request's rule
+	before limit.Bucket // the stored state
+	after  limit.Bucket // the state after the request
+	isDue  bool         // Store.write must save the new state
 }
 
-// set gives the bucket a state to store.
+// set updates the bucket's state, and marks it dirty.
 func (b *bucket) set(after limit.Bucket) { b.after, b.isDue = after, true }
 
 // keyBuckets are the buckets of one key, in the order of the rule.
 type keyBuckets struct {
 	limits, penalties []bucket
-	isShared          bool // the key has found no room, so a limit uses a shared bucket
+	isShared          bool // memory is full, so some limit uses a shared bucket
 }
 
 // at returns the bucket of Rule.Parts[i].
@@ -43,7 +43,7 @@ func (s *Store) read(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limi
 	return k
 }
 
-// write stores the buckets that are due.
+// write stores the buckets that are dirty.
 func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 	for i := range k.limits {
 		s.writeBucket(sh, &k.limits[i], now)
@@ -65,9 +65,9 @@ func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
 	e := sh.find(b.id)
 	isFull := b.after.IsFull(now)
 	switch {
-	case isFull && isShared(b.id): // one key's reset must not fill the bucket of many
+	case isFull && isShared(b.id): // one key's reset must not refill a shared bucket
 		return
-	case isFull && e == nil: // needs no entry, but the standby may still have one
+	case isFull && e == nil: // nothing to store, but the standby may still have an entry
 		s.markChanged(sh, b.id)
 		return
 	case e == nil:

@@ -6,17 +6,17 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// changeCopies is the memory of Changes, CopySaved and receive, which the next call uses again.
+// copyBuffers holds the buffers that Changes, CopySaved and receive reuse between calls.
 type changeCopies struct {
 	mu      sync.Mutex // locked before a shard's mutex
 	copies  [perShard]copyWriter
 	records []record
 }
 
-// Changes calls each for every wanted partition with changes since the last call. The copy has
-// the changed buckets, and is valid until each returns. Changes of other partitions are
-// forgotten. wanted learns whether the bucket belongs to a saved limit, and must be fast, because a
-// shard is locked.
+// Changes calls each for every wanted partition that changed since the last call. The copy holds
+// the changed buckets, and is valid until each returns. Unwanted changes are discarded. wanted is
+// called for every changed bucket, with isSaved set if the change concerns snapshots. It must be
+// fast, because a shard is locked.
 func (s *Store) Changes(now clock.Instant, wanted func(partition int, isSaved bool) bool, each func(partition int, copy []byte)) {
 	c := &s.copies
 	c.mu.Lock()
@@ -38,7 +38,7 @@ func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, isS
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if len(sh.changed) == 0 {
-		sh.changed = nil // return the memory after a flood
+		sh.changed = nil // free the slice, which may be large after a flood
 		return false
 	}
 	for _, id := range sh.changed {
@@ -59,5 +59,5 @@ func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, isS
 	return true
 }
 
-// Changed returns a channel that receives when Changes has work again.
+// Changed returns a channel that is signaled when there are new changes for Changes to report.
 func (s *Store) Changed() <-chan struct{} { return s.changed }

@@ -7,13 +7,14 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// Time adds the wall clock to a time.
+// Time returns now together with the corresponding wall time.
 func (s *Store) Time(now clock.Instant) limit.Time {
 	return limit.Time{Now: int64(now), Wall: s.epoch.Load() + int64(now)}
 }
 
-// SetEpoch changes Config.Epoch after a step of the wall clock. Running windows of the clock or the
-// calendar then end when the new clock says. It visits every bucket, and locks one shard at a time.
+// SetEpoch changes Config.Epoch after a step of the wall clock. Open aligned and calendar fixed
+// windows then end according to the new clock. SetEpoch visits every bucket, and locks one shard at
+// a time.
 func (s *Store) SetEpoch(epoch int64, now clock.Instant) {
 	step := epoch - s.epoch.Swap(epoch)
 	for i := range s.shards {

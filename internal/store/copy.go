@@ -10,13 +10,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// record is one bucket in a copy. A copy is empty, or has a wire.Header and records. Only durations
-// travel, so the time on the way makes a copy stricter, never looser.
+// record is one bucket in a copy. A copy is either empty, or a wire.Header followed by records.
+// Times are encoded as durations, so a delay in transit makes a copy stricter, never looser.
 type record struct {
 	id     Digest
-	number uint32 // of the Spec in this copy, from 1 on; 0 is a full bucket without further fields
-	spec   []byte // the encoded Spec, where the number is used first
-	flag   uint32 // some of copiedFlags
+	number uint32 // 1-based index of the Spec in this copy; 0 means a full bucket
+	spec   []byte // the encoded Spec; only in the first record that uses it
+	flag   uint32 // a subset of copiedFlags
 	state  limit.State
 
 	part *limit.Part // the Spec, set by readCopy; nil for a full bucket
@@ -35,15 +35,15 @@ func (r *record) code(c *wire.Codec) {
 	r.state.Code(c)
 }
 
-// copyWriter writes a copy.
+// copyWriter encodes buckets into a copy.
 type copyWriter struct {
 	b     []byte
-	start int               // of the copy in b
-	specs map[uint32]uint32 // the number in the copy for each number in Store.specs
+	start int               // offset in b at which the copy begins
+	specs map[uint32]uint32 // maps a Spec's number in Store.specs to its number in the copy
 }
 
-// reset keeps the memory for the next copy, unless there were so many Specs that clearing it would
-// take long each time.
+// reset empties w for the next copy, and keeps its memory. It drops a large map of Specs, which
+// would be slow to clear each time.
 func (w *copyWriter) reset() {
 	const usualSpecs = 64
 	if len(w.specs) > usualSpecs {
@@ -53,7 +53,7 @@ func (w *copyWriter) reset() {
 	w.b = w.b[:0]
 }
 
-// number returns the number of an entry's Spec in the copy, and whether it is new there.
+// specNumber returns the number of an entry's Spec in the copy, and whether it is new there.
 func (w *copyWriter) number(e *entry) (n uint32, isNew bool) {
 	if n := w.specs[e.spec&specMask]; n != 0 {
 		return n, false
@@ -66,7 +66,7 @@ func (w *copyWriter) number(e *entry) (n uint32, isNew bool) {
 	return n, true
 }
 
-// add adds the bucket with this id. A full bucket may have no entry.
+// add appends the bucket with this id to the copy. e may be nil for a full bucket.
 func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 	r := record{id: id}
 	if e != nil && e.full > now {
@@ -119,9 +119,9 @@ type copiedSpec struct {
 	err  error
 }
 
-// readCopy returns the readable buckets of a copy of a partition. After an error not even the
-// records could be told apart. The time made is negative if a snapshot is older than the process.
-// s.copies.mu is held.
+// readCopy decodes a copy of a partition, and skips unreadable buckets. It returns an error if the
+// copy can't even be split into records. made is the time when the copy was made, and is negative
+// for a snapshot that is older than the process. s.buffers.mu must be held.
 func (s *Store) readCopy(b []byte, partition int, made int64) (records []record, skipped unreadable.Items, err error) {
 	c := wire.Codec{B: b, Reading: true, Now: made}
 	if len(b) > 0 {
@@ -131,7 +131,7 @@ func (s *Store) readCopy(b []byte, partition int, made int64) (records []record,
 		return nil, skipped, fmt.Errorf("%w: %w", errCopy, c.Err)
 	}
 	records = s.copies.records[:0]
-	specs := make([]copiedSpec, 1, limit.MaxParts) // by record.number
+	specs := make([]copiedSpec, 1, limit.MaxParts) // indexed by record.specNumber
 	for len(c.B) > 0 {
 		var r record
 		r.code(&c)

@@ -7,12 +7,12 @@ import (
 	"github.com/dchest/siphash"
 )
 
-// partitionBits is the number of bits of a partition: the highest bits of a digest, as in
-// package ring.
+// partitionBits is the number of high bits of a digest that select its partition, as in package
+// ring.
 const partitionBits = 10
 
 // tagMask selects the tag in Digest.Lo: 32 bits of the hash of the rule's name. The store needs it
-// to keep a flood of keys under one rule away from the others.
+// to keep a flood of keys under one rule from using up the memory of other rules.
 const tagMask uint64 = 0xffff_ffff << 32
 
 // Partition returns the partition of the digest, below 1024.
@@ -25,7 +25,7 @@ type Key [16]byte
 // The key of SipHash is k XOR rule. rule comes from the SHA-256 of the rule's name, so nobody can
 // choose the difference of two such keys.
 func (k *Key) Digest(rule *[2]uint64, key string) Digest {
-	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // without a copy
+	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // avoids copying the key
 	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8])^rule[0], binary.LittleEndian.Uint64(k[8:])^rule[1], bytes)
 	return Digest{hi, lo&^tagMask | rule[0]&tagMask}
 }

@@ -8,24 +8,25 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// LateCharge has the tokens that a replica has admitted for a key without its owner.
+// LateCharge describes the tokens that a replica admitted for a key without asking its owner.
 type LateCharge struct {
 	Rule   *limit.Rule
 	Digest Digest
-	// Deltas has a bucket with only these charges for each limit. It tells which tokens haven't come
-	// back since.
+	// Deltas holds, for each limit, a bucket that received only these charges. Its state shows
+	// which of the tokens haven't come back yet.
 	Deltas []limit.State
-	// Known is the number of these tokens that the store has been charged already.
+	// AlreadyCharged is how many of these tokens the store has already charged.
 	Known int64
-	// MaxBursts bounds the consumption under each limit, in bursts.
+	// MaxBursts bounds the usage under each limit, in bursts.
 	MaxBursts int64
-	// Only has the buckets to charge. nil means all limits of the rule.
+	// Only restricts the charge to these buckets. nil means all limits of the rule.
 	Only BucketSet
 }
 
-// ChargeLate charges the tokens that haven't come back since, with a debt if necessary. It forgives
-// the excess over c.MaxBursts, and tokens that may belong to an earlier window; Stats counts both.
-// The key is in the next Changes, even if nothing is charged. ChargeLate works without ownership.
+// ChargeLate charges the tokens of c that haven't come back yet, with a debt if necessary. It
+// forgives the excess over c.MaxBursts, and tokens that may belong to an earlier window; Stats
+// counts both. The next call to Changes reports the key, even if nothing is charged. ChargeLate
+// works without ownership.
 func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	sh := s.shard(c.Digest.Partition())
 	sh.mu.Lock()
@@ -40,17 +41,19 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		}
 		current := b.before.Under(b.part, t)
 		if current.IsFull(t.Now) && b.part.OpensWindows() {
-			// The key may have had a window during the outage. If its entry is gone, that of
-			// another key tells.
+			// The key may have had a window during the outage, so tell AddLate when that window
+			// ended. If the key's entry is gone, use the latest end of any window removed from the
+			// shard.
 			current.FullAt = min(t.Now, cmp.Or(b.before.FullAt, sh.lastWindowEnd))
 		}
 		used := current.Used(t)
-		owed := max(0, b.part.Used(c.Deltas[i], t)-c.Known) // in doubt, the known tokens are the newest
+		// Assume that the tokens that were already charged are the newest.
+		owed := max(0, b.part.Used(c.Deltas[i], t)-c.Known)
 		tokens := min(owed, max(0, bursts(c.MaxBursts, current.Part)-used))
 		if current.IsUnder(b.part) {
 			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Deltas[i], tokens, t)})
 		} else {
-			b.set(current.Charge(tokens, t)) // a former limit can't read the times in c.Deltas
+			b.set(current.Charge(tokens, t)) // a former limit can't interpret the times in c.Deltas
 		}
 		forgiven = max(forgiven, owed-(b.after.Used(t)-used))
 	}

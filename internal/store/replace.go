@@ -9,17 +9,17 @@ import (
 	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
-// ErrNoRoom says that Config.MaxBytes had no room for some buckets of a copy. The store has all
-// other buckets of the copy, and Stats counts the missing ones as Lost. The sender must keep its
-// copy.
+// ErrNoRoom means that Config.MaxBytes had no room for some buckets of a copy. The store accepted
+// all other buckets of the copy, and Stats counts the missing ones as Lost. The sender must keep
+// its copy.
 var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 
-// Replace overwrites buckets of a partition with a copy, whether the consumption rises or
-// falls. If whole is set, Replace also removes all buckets that the copy lacks.
+// Replace overwrites buckets of a partition with a copy, whether the usage rises or falls. If whole
+// is set, Replace also removes all buckets that the copy lacks.
 //
 // The error is ErrNoRoom, an unreadable.Items, or both joined. An unreadable bucket is skipped, as
-// if the copy lacked it. If not even the buckets can be told apart, the copy is one item, and the
-// partition is as before.
+// if the copy lacked it. If the copy can't even be split into buckets, it counts as one unreadable
+// item, and the partition is unchanged.
 func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instant) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
@@ -33,9 +33,9 @@ func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instan
 	})
 }
 
-// Outdated names the side of a merge whose restored buckets don't count, because the other side has
-// their descendants. A bucket is restored if an earlier merge has brought it, and no owner has
-// changed it since.
+// Outdated names the side of a merge whose restored buckets are discarded, because the other side
+// holds newer versions of them. A bucket is restored if it came from an earlier merge, and no owner
+// has changed it since.
 type Outdated uint8
 
 // The sides of a merge.
@@ -45,9 +45,9 @@ const (
 	TheirsOutdated
 )
 
-// Merge unites the buckets of a partition with a copy from which they don't descend, such as that
-// of a second owner or of a snapshot. The larger consumption stays. The copy was made at the time
-// made.
+// Merge combines the buckets of a partition with a copy from which they don't descend, such as a
+// second owner's copy or a snapshot. For each bucket the larger usage wins. made is the time when
+// the copy was made.
 //
 // Changes doesn't report merged buckets. The errors are those of Replace.
 func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now clock.Instant) error {
@@ -65,14 +65,14 @@ func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now c
 	})
 }
 
-// BucketSet is a set of buckets.
+// BucketSet is a set of bucket IDs.
 type BucketSet map[Digest]bool
 
-// Overwritten returns the buckets that Replace overwrites with a copy. nil means all of the
+// Overwritten returns the buckets that Replace overwrites with a copy. nil means the whole
 // partition.
 func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.Instant) BucketSet {
 	set := BucketSet{}
-	_ = s.receive(partition, copy, now, func(_ *shard, records []record) { // Replace has reported the error
+	_ = s.receive(partition, copy, now, func(_ *shard, records []record) { // Replace already reported the error
 		if whole {
 			set = nil
 			return
@@ -84,7 +84,7 @@ func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.In
 	return set
 }
 
-// receive reads a copy first, and then calls apply with the readable buckets, under the lock of the
+// receive decodes a copy, and then calls apply with the readable buckets, under the lock of the
 // shard.
 func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply func(*shard, []record)) error {
 	s.copies.mu.Lock()
@@ -93,7 +93,7 @@ func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply fu
 	if err != nil {
 		return unreadable.One(err)
 	}
-	defer clear(records) // frees the copy
+	defer clear(records) // drop the references into the copy, so that it can be collected
 	sh := s.shard(partition)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -108,7 +108,7 @@ func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply fu
 
 func (r *record) bucket() limit.Bucket { return limit.Bucket{Part: r.part, State: r.state} }
 
-// merge keeps the larger consumption of one bucket.
+// merge keeps the larger usage of one bucket.
 func (s *Store) merge(sh *shard, r *record, t limit.Time) {
 	b, flags := r.bucket(), r.flag
 	if b.Part == nil || b.IsFull(t.Now) {
@@ -116,7 +116,7 @@ func (s *Store) merge(sh *shard, r *record, t limit.Time) {
 	}
 	if e := sh.find(r.id); e != nil {
 		b = s.load(sh, e).Merge(b, t)
-		flags &= e.spec // restored only if both are
+		flags &= e.spec // the result counts as restored only if both buckets do
 	}
 	s.replace(sh, r.id, b, flags, t.Now)
 }

@@ -18,7 +18,7 @@ type retiredCopies struct {
 	bytes atomic.Int64
 
 	mu     sync.Mutex
-	copies map[int]retiredCopy // by partition
+	copies map[int]retiredCopy // keyed by partition
 }
 
 type retiredCopy struct {
@@ -33,15 +33,15 @@ func (s *Store) Retire(partition int, copy []byte, made, now clock.Instant) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if len(copy) > 0 {
-		s.resize(sh, int64(now)) // frees the slots of those buckets
+		s.resize(sh, int64(now)) // free the slots of the removed buckets
 	}
 	s.retired.put(partition, retiredCopy{slices.Clone(copy), made.Add(RetiredTTL)})
 	s.evictRetired()
 	signal(s.filled)
 }
 
-// Retired returns the copy that Retire has got, if it is still there. The caller must not change
-// it.
+// Retired returns the copy that was passed to Retire, unless it expired or was dropped. The caller
+// must not change it.
 func (s *Store) Retired(partition int, now clock.Instant) (copy []byte, ok bool) {
 	s.retired.mu.Lock()
 	defer s.retired.mu.Unlock()
@@ -85,7 +85,7 @@ func (r *retiredCopies) dropIf(condition func(retiredCopy) bool) {
 	}
 }
 
-// drop needs r.mu.
+// drop removes the retired copy of a partition. r.mu must be held.
 func (r *retiredCopies) drop(partition int) {
 	r.bytes.Add(-int64(cap(r.copies[partition].buckets)))
 	delete(r.copies, partition)

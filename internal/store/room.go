@@ -7,40 +7,42 @@ import (
 )
 
 const (
-	// roomBytes is the memory of an entry in a table with as many entries as allowed.
+	// reservedEntryBytes is the memory per entry in a table at its maximum load factor of 7/8.
 	roomBytes = 46
-	// evictSlots is the number of slots where makeRoom looks for full buckets.
+	// evictSlots is the number of slots that makeRoom scans for full buckets to evict.
 	evictSlots = 16
 )
 
-// priority bounds the memory of one rule: a further bucket finds room only while the rule's buckets
-// take at most priority times the free memory. So no rule can take all memory, and the bound needs
-// no setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
-// Switches, 1998).
+// priority bounds the memory of one rule: a new bucket is stored only while the rule's buckets take
+// at most priority times the free memory. So no rule can take all memory, and the bound needs no
+// setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet Switches,
+// 1998).
 type priority int
 
 const (
 	// newKey lets one flooded rule take 3/4 of the memory, and two rules 3/7 each.
 	newKey priority = 3
-	// copiedKey lets the buckets from other replicas take 5/6, since those may fill up a little
-	// later.
+	// copiedKey applies to buckets from other replicas, and lets one rule take 5/6. It exceeds
+	// newKey, because the sender may reach its own bound a little later than this replica.
 	copiedKey priority = 5
-	// knownKey is for further buckets of a key, and for blocks. One rule can take 15/16.
+	// knownKey applies to additional buckets of a stored key, and to blocks. One rule can take
+	// 15/16.
 	knownKey priority = 15
 )
 
-// ruleBytes has the memory of each rule's buckets, by the first bits of the rule's tag. A rule's
-// blocks count as another rule. Two rules in 4096 have the same counter, and then share one bound.
+// ruleBytes tracks the memory of each rule's buckets, indexed by the top 12 bits of the rule's tag.
+// A rule's blocks count as a separate rule. Two rules collide with a probability of 1/4096, and
+// then share one bound.
 type ruleBytes [1 << 12]atomic.Int64
 
 func (r *ruleBytes) of(id Digest) *atomic.Int64 { return &r[id.Lo>>(64-12)] }
 
-// bucketBytes returns the memory that the store reserves for a bucket. A log gets room for its
-// greatest length, because the log of a live key must always be able to grow.
+// bucketBytes returns the memory that the store reserves for a bucket. A sliding log reserves its
+// maximum length, because the log of a live key must always be able to grow.
 func bucketBytes(part *limit.Part) int { return roomBytes + part.ExtraBytes() }
 
-// makeRoom reports whether so many bytes are free for buckets of the rule that id belongs to. If
-// necessary, it removes some full buckets first.
+// makeRoom reports whether the given number of bytes is available for buckets of the rule that id
+// belongs to. If necessary, it removes some full buckets first.
 func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64) bool {
 	if s.hasRoom(id, bytes, p) {
 		return true
@@ -52,8 +54,9 @@ func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64)
 	return s.hasRoom(id, bytes, p)
 }
 
-// hasRoom looks at the whole store, because a replica holds only some partitions, and so uses the
-// shards unevenly. Two shards may take the last bytes at the same time, which does no harm.
+// hasRoom reports whether id's rule may use the given number of additional bytes. The bound applies
+// to the whole store, because a replica holds only some partitions, and so uses the shards
+// unevenly. Two shards may take the last bytes at the same time, which does no harm.
 func (s *Store) hasRoom(id Digest, bytes int, p priority) bool {
 	if s.maxBytes == 0 {
 		return true
@@ -71,9 +74,9 @@ func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64)
 	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part), knownKey, now)
 }
 
-// share makes room for the limits of a key that have no entry. Without room it gives them the ids
-// of shared buckets, and reports true. In both cases they start with the state of the shared
-// buckets, because the key may have used those before.
+// fallBackToShared tries to make room for those limits of a key that have no entry. If that fails,
+// it redirects them to shared buckets, and returns true. Even with room, a new key starts from the
+// state of the shared buckets, because it may have used them before.
 func (s *Store) share(sh *shard, limits []bucket, d Digest, now int64) bool {
 	p, needed := newKey, 0
 	for i := range limits {
@@ -112,9 +115,10 @@ func sharedID(d Digest, part *limit.Part) Digest {
 	return bucketID(Digest{partition, d.Lo & tagMask}, part)
 }
 
-// chooseShared returns the id of the shared bucket for the limit at a place in its rule. The more
-// shared buckets a shard has, the more keys share one. Together they take an eighth of
-// Config.MaxBytes on top, and even the smallest store has room for those of four limits.
+// chooseShared returns the id of the shared bucket for the limit at index in its rule. As a shard
+// accumulates shared buckets, sharing gets coarser: first per rule, then per limit ID, then per
+// index. Shared buckets take up to an eighth of Config.MaxBytes in addition, and even the smallest
+// store has room for those of four limits.
 func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) Digest {
 	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
 	fits := func(times int) bool {
@@ -123,8 +127,8 @@ func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) D
 	if ofRule := sharedID(d, part); fits(1) || sh.find(ofRule) != nil {
 		return ofRule
 	}
-	// A key that finds room later doesn't start with these buckets, because other rules use them
-	// too.
+	// Share across rules. A key that later gets its own entry doesn't inherit the state of these
+	// buckets, because other rules use them too.
 	withoutTag := Digest{Hi: d.Hi}
 	if ofLimit := sharedID(withoutTag, part); fits(2) || sh.find(ofLimit) != nil {
 		return ofLimit
@@ -136,8 +140,8 @@ func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) D
 // probability of 2^-54.
 func isShared(id Digest) bool { return id.Hi<<partitionBits == 0 }
 
-// slotsFor returns the length of a table for so many entries. A third of the slots is free,
-// if the shard's share of Config.MaxBytes allows.
+// slotsFor returns the length of a table for the given number of entries. A third of the slots is
+// free, if the shard's share of Config.MaxBytes allows.
 func (s *Store) slotsFor(sh *shard, entries int) int {
 	slots := entries + entries/2
 	if used := s.usedBytes.Load(); s.maxBytes > 0 && used > 0 {

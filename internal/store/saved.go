@@ -7,21 +7,21 @@ import (
 	"github.com/shoal-dev/shoal/internal/unreadable"
 )
 
-// This file has the copies for snapshots: whole ones, and the changes since the last whole one.
+// This file builds the copies for snapshots: whole copies, and the changes since the last whole
+// copy.
 
-// Shards is the number of parts of a Store. Partitions with the same remainder modulo Shards are in
-// the same part.
+// Shards is the number of shards in a Store. Partition p is in shard p % Shards.
 const Shards = shardCount
 
-// journal has the buckets of saved limits that have changed in an owned partition since its last
-// CopySaved. Its zero value says that they aren't known.
+// journal lists the buckets of saved limits that changed in an owned partition since its last
+// CopySaved. The zero journal means that the changes are unknown.
 type journal struct {
 	since clock.Instant
 	ids   BucketSet
 }
 
-// add adds a bucket. A journal gives up when it has an eighth of its partition's buckets, which
-// bounds its memory.
+// add records a changed bucket. To bound its memory, the journal resets to the zero value once it
+// holds more than about an eighth of its partition's buckets.
 func (j *journal) add(id Digest, sh *shard) {
 	const least = 32
 	if j.ids == nil {
@@ -34,7 +34,7 @@ func (j *journal) add(id Digest, sh *shard) {
 
 func (sh *shard) journal(partition int) *journal { return &sh.journals[partition/shardCount] }
 
-// CopySaved calls each for every partition of a shard. The copy has all buckets of saved limits,
+// CopySaved calls each for every partition of a shard. The copy holds all buckets of saved limits,
 // and is valid until each returns.
 func (s *Store) CopySaved(shard int, now clock.Instant, each func(partition int, copy []byte)) {
 	c := &s.copies
@@ -65,8 +65,8 @@ func (s *Store) copySaved(shard int, now clock.Instant) {
 }
 
 // CopyUnsaved returns a copy of the buckets that Changes has reported since the partition's last
-// CopySaved, and the age of that. ok is false if the partition hasn't been owned all the time, has
-// got a copy, or has too many changes.
+// CopySaved, and the time since that call. ok is false if the store didn't own the partition
+// throughout, received a copy of it, or saw too many changes.
 func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, age time.Duration, ok bool) {
 	sh := s.shard(partition)
 	sh.mu.Lock()
@@ -75,7 +75,7 @@ func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, a
 	var w copyWriter
 	for id := range j.ids {
 		e := sh.find(id)
-		if e != nil && !s.specOf(e).isSaved { // its limit has become shorter
+		if e != nil && !s.specOf(e).isSaved { // the bucket's limit changed to one that isn't saved
 			e = nil
 		}
 		w.add(s, sh, id, e, int64(now))
@@ -83,11 +83,11 @@ func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, a
 	return w.b, now.Sub(j.since), j.ids != nil
 }
 
-// Patcher unites the results of CopySaved and CopyUnsaved. The zero Patcher is ready for use.
+// Patcher combines the results of CopySaved and CopyUnsaved. The zero Patcher is ready for use.
 type Patcher struct{ scratch *Store }
 
-// Patch returns the copy that CopySaved would have made in place of CopyUnsaved. It lacks the
-// unreadable buckets, and the error is an unreadable.Items.
+// Patch applies changes, made age after the copy whole, and returns the updated whole copy. The
+// result omits unreadable buckets, and the error is an unreadable.Items.
 func (p *Patcher) Patch(partition int, whole, changes []byte, age time.Duration) ([]byte, error) {
 	if p.scratch == nil {
 		p.scratch = New(Config{})
@@ -96,6 +96,6 @@ func (p *Patcher) Patch(partition int, whole, changes []byte, age time.Duration)
 	var skipped unreadable.Items
 	skipped.Add(p.scratch.Replace(partition, whole, true, 0))
 	skipped.Add(p.scratch.Replace(partition, changes, false, now))
-	defer p.scratch.Replace(partition, nil, true, now) // so that it holds only one partition
+	defer p.scratch.Replace(partition, nil, true, now) // empty the scratch store for the next call
 	return p.scratch.AppendCopy(nil, partition, now), skipped.Err()
 }

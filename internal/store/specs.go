@@ -9,28 +9,29 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// specs numbers the Specs of all entries, because an entry has no room for a Spec. The number
-// of a Spec without entries is free for another Spec.
+// specs interns the Specs of all entries, so that an entry needs to store only a number. A number
+// is reused once no entry refers to it.
 type specs struct {
-	list     atomic.Pointer[[]*spec] // by number, from 1 on
+	list     atomic.Pointer[[]*spec] // indexed by number; element 0 is unused
 	minSaved time.Duration           // Config.SnapshotMinPeriod
-	bytes    atomic.Int64            // of all specs
+	bytes    atomic.Int64            // memory used by all specs
 
-	mu      sync.RWMutex // guards the rest, and changes of list. A shard may be locked before
+	// mu guards the fields below, and writes to list. It may be locked while a shard is locked.
+	mu      sync.RWMutex
 	index   map[limit.Spec]uint32
 	encoded map[string]*spec
 	free    []uint32
 }
 
 type spec struct {
-	limit.Part        // without an ID
-	encoded    []byte // for limit.DecodeRule
-	isSaved    bool   // see Config.SnapshotMinPeriod
+	limit.Part        // the ID is unset
+	encoded    []byte // wire form, read by limit.DecodeRule
+	isSaved    bool   // snapshots include its buckets; see Config.SnapshotMinPeriod
 	entries    atomic.Int64
-	payer      *atomic.Int64 // the memory of the rule that has used the Spec first
+	payer      *atomic.Int64 // memory counter of the first rule that used the Spec
 }
 
-// specBytes is the memory of a spec, with its algorithm and its places in the maps of specs.
+// specBytes is the memory of a spec, including its algorithm and its map entries.
 const specBytes = 768
 
 func newSpecs(minSaved time.Duration) *specs {
@@ -39,18 +40,19 @@ func newSpecs(minSaved time.Duration) *specs {
 	return s
 }
 
-// at returns the Spec of an entry with number i. The entry's shard must be locked.
+// at returns the spec with number i. The caller must hold the shard lock of an entry that uses it,
+// or s.mu.
 func (s *specs) at(i uint32) *spec { return (*s.list.Load())[i] }
 
-// has reports whether some entry has a limit's Spec.
+// has reports whether any entry uses part's Spec.
 func (s *specs) has(part *limit.Part) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.index[part.Spec] != 0
 }
 
-// acquire returns the number of a limit's Spec, for one more entry. The memory of a new Spec is
-// added to payer.
+// acquire adds a reference to part's Spec, and returns the Spec's number. If the Spec is new, its
+// memory is added to the counter payer.
 func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	s.mu.RLock()
 	i, ok := s.index[part.Spec]
@@ -102,7 +104,7 @@ func fillTime(s *limit.Spec) time.Duration {
 	return time.Duration(min(nanos, math.MaxInt64/2))
 }
 
-// release returns the number of an entry.
+// release drops a reference to spec i, and frees the spec if that was the last one.
 func (s *specs) release(i uint32) {
 	if s.at(i).entries.Add(-1) > 0 {
 		return
@@ -110,7 +112,8 @@ func (s *specs) release(i uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list := *s.list.Load()
-	if unused := list[i]; unused != nil && unused.entries.Load() == 0 { // no other call was faster
+	// Check again: a concurrent call may have freed or acquired the spec meanwhile.
+	if unused := list[i]; unused != nil && unused.entries.Load() == 0 {
 		delete(s.index, unused.Spec)
 		delete(s.encoded, string(unused.encoded))
 		s.count(unused, -specBytes)
@@ -119,7 +122,8 @@ func (s *specs) release(i uint32) {
 	}
 }
 
-// decode returns the limit with an encoded Spec. A known Spec costs no memory.
+// decode returns the limit for an encoded Spec. It doesn't allocate if the Spec is already
+// interned.
 func (s *specs) decode(encoded []byte) (*limit.Part, error) {
 	s.mu.RLock()
 	known := s.encoded[string(encoded)]

@@ -2,10 +2,11 @@ package store
 
 import "github.com/shoal-dev/shoal/internal/limit"
 
-// counts has the sums of a shard for Stats.
+// counts holds a shard's counters for Stats.
 type counts struct{ overflow, owed, forgiven, lost int64 }
 
-// countDebt counts the tokens of a charge above the contents of a bucket.
+// countDebt adds the new debt of a charge to the shard's counters. With several limits, it uses the
+// largest increase.
 func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 	most := int64(0)
 	for i := range limits {
@@ -18,16 +19,16 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 // Stats describes the memory of a Store, and the effects of a lack of memory.
 type Stats struct {
 	Buckets  int   // buckets that are not full, or not swept yet
-	Shared   int   // buckets among them that keys without room share
+	Shared   int   // how many of Buckets are shared by keys that found no room
 	Bytes    int   // memory of the buckets, their limits and the retired copies
 	MaxBytes int   // see Config
 	Overflow int64 // requests that were decided by shared buckets
 	Owed     int64 // tokens that were charged although the bucket lacked them
-	Forgiven int64 // tokens that ChargeLate has not charged
-	Lost     int64 // buckets of copies that found no room: after a crash the keys get one burst more
+	Forgiven int64 // tokens that ChargeLate did not charge
+	Lost     int64 // copied buckets dropped for lack of room; a crash then refills them
 }
 
-// Stats returns the present numbers. It locks each of 256 shards for some nanoseconds.
+// Stats returns the current statistics. It locks each of 256 shards for some nanoseconds.
 func (s *Store) Stats() Stats {
 	stats := Stats{MaxBytes: s.maxBytes, Bytes: s.bytes()}
 	for i := range s.shards {

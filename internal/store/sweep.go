@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	// Sweep waits 250 ms for each 16384 slots. So the cost is 0.1 % of a core, for any number
-	// of buckets.
+	// Sweeps are at least 250 ms apart for each 16384 slots. So they cost 0.1% of a core, for any
+	// number of buckets.
 	sweepInterval = 250 * time.Millisecond
 	sweepSlots    = 16 << 10
 	// maxSweepInterval bounds the time for which a full bucket takes memory.
 	maxSweepInterval = time.Minute
-	// lockedSlots is the number of slots between two releases of a shard's lock.
+	// slotsPerLock is the number of slots that Sweep scans before it releases a shard's lock.
 	lockedSlots = 1024
 )
 
 // Sweep removes all full buckets and expired copies, and returns the time until the next call is
-// due. If the store is empty, the time is 0, and the next call is due when Filled receives.
+// due. If the store is empty, the time is 0, and the next call is due when SweepNeeded is signaled.
 func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 	now := int64(at)
-	slots, first := 0, int64(math.MaxInt64) // the first of the other buckets is full at this time
+	slots, first := 0, int64(math.MaxInt64) // first is the earliest time at which a kept bucket is full
 	isFull := func(e *entry) bool {
 		if e.full > now {
 			first = min(first, e.full)
@@ -41,7 +41,8 @@ func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 	return max(soonest, min(time.Duration(first-now), maxSweepInterval))
 }
 
-// sweepShard returns the length of the shard's table.
+// sweepShard removes the shard's full buckets, and shrinks its table if it is mostly empty. It
+// returns the number of slots scanned.
 func (s *Store) sweepShard(sh *shard, now int64, isFull func(*entry) bool) (slots int) {
 	for {
 		sh.mu.Lock()
@@ -57,9 +58,10 @@ func (s *Store) sweepShard(sh *shard, now int64, isFull func(*entry) bool) (slot
 		if isDone {
 			return slots
 		}
-		runtime.Gosched() // requests come first
+		runtime.Gosched() // let waiting requests take the lock
 	}
 }
 
-// Filled returns a channel that receives when Sweep has work again.
+// SweepNeeded returns a channel that is signaled when an empty shard gets a bucket, or a copy is
+// retired.
 func (s *Store) Filled() <-chan struct{} { return s.filled }

@@ -19,8 +19,8 @@ type entry struct {
 const (
 	entryBytes = 40
 
-	changedFlag  = 1 << 31 // shard.changed has the entry
-	logFlag      = 1 << 30 // shard.logs has limit.State.Log
+	changedFlag  = 1 << 31 // the entry is listed in shard.changed
+	logFlag      = 1 << 30 // the entry has a log in shard.logs
 	restoredFlag = 1 << 29 // the bucket comes from Merge, and no owner has changed the bucket since
 	specMask     = restoredFlag - 1
 
@@ -30,7 +30,8 @@ const (
 // isLive reports whether the slot has a bucket that isn't full.
 func (e *entry) isLive(now int64) bool { return e.spec != 0 && e.full > now }
 
-// bucketID identifies the bucket of a key under one limit. The partition and the tag stay.
+// bucketID identifies the bucket of a key under one limit. The result has the same partition and
+// tag as d.
 func bucketID(d Digest, part *limit.Part) Digest {
 	return Digest{d.Hi, d.Lo ^ (part.ID^part.ID>>32)&^tagMask}
 }
@@ -46,7 +47,7 @@ type table struct {
 // minSlots is the length of a table with one entry.
 const minSlots = 8
 
-// home returns the slot where the search for an id begins.
+// homeSlot returns the slot where the search for an id begins.
 func (t *table) home(id Digest) int {
 	i, _ := bits.Mul64((id.Hi^id.Lo)*(t.salt|1), uint64(len(t.slots)))
 	return int(i)
@@ -59,8 +60,7 @@ func (t *table) next(i int) int {
 	return i + 1
 }
 
-// find returns the entry with this id, or nil. The pointer is valid until the next place or
-// remove.
+// find returns the entry with this id, or nil. The pointer is valid until the next put or remove.
 func (t *table) find(id Digest) *entry {
 	if t.used == 0 {
 		return nil
@@ -73,10 +73,10 @@ func (t *table) find(id Digest) *entry {
 	return nil
 }
 
-// hasSpace reports whether place may add an entry: at most 7 of 8 slots are in use.
+// hasSpace reports whether put may add an entry: at most 7 of 8 slots are in use.
 func (t *table) hasSpace() bool { return 8*(int(t.used)+1) <= 7*len(t.slots) }
 
-// place adds an entry whose id is not in the table.
+// put adds an entry whose id is not in the table.
 func (t *table) place(e entry) *entry {
 	i := t.home(e.id)
 	for t.slots[i].spec != 0 {
@@ -101,8 +101,7 @@ func (t *table) remove(i int) {
 	t.slots[i] = entry{}
 }
 
-// isBetween reports whether a search from slot i + 1 to slot j meets h. After the last slot the
-// search continues with slot 0.
+// isBetween reports whether h is in the range (i, j], which may wrap around the end of the table.
 func isBetween(i, h, j int) bool {
 	if i <= j {
 		return i < h && h <= j

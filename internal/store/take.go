@@ -39,13 +39,13 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 	}
 
 	for i := range len(k.limits) + len(k.penalties) {
-		// A limit that denies has charged nothing, but it may have converted the bucket. RetryAfter
-		// depends on that.
+		// A denying limit charges nothing, but may have converted the bucket from a former limit.
+		// Store the conversion, because RetryAfter depends on it.
 		b := k.at(i)
 		b.isDue = waits[i] > 0 && b.isConverted(t)
 	}
-	// A denial by a penalty costs nothing, so that the penalty ends. And penalties are not for
-	// callers who wait or yield.
+	// A denial by a penalty costs nothing, so that the penalty ends eventually. Waiting callers and
+	// low-priority requests aren't penalized either.
 	if tokens == 0 || isPenalized || r.MaxWait > 0 || r.Rule.Yields {
 		return v
 	}
@@ -63,7 +63,7 @@ func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t l
 		return 0, wait
 	}
 	current := b.before.Under(b.part, t)
-	if !current.IsUnder(b.part) { // turns under the former limit would keep the former rate forever
+	if !current.IsUnder(b.part) { // queuing under the former limit would keep its rate forever
 		return 0, wait
 	}
 	_, turn := b.part.Take(current.State, tokens, t)
@@ -83,15 +83,15 @@ func (b *bucket) queueTime(t limit.Time) time.Duration {
 	return time.Duration(reset)
 }
 
-// isConverted reports whether the request has moved the bucket from a former limit to its own.
+// isConverted reports whether the request converted the bucket from a former limit to a new one.
 func (b *bucket) isConverted(t limit.Time) bool {
 	return !b.before.IsFull(t.Now) && !b.before.IsUnder(b.after.Part)
 }
 
-// penalize keeps the token that take has taken from each penalty. A penalty without a further
-// token begins now.
+// penalize commits the token that take charged to each penalty. A penalty that is now empty takes
+// effect at once, and may extend the verdict's RetryAfter.
 func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
-	if k.isShared { // the key may be innocent
+	if k.isShared { // other keys may have emptied the shared bucket
 		return v
 	}
 	for i := range k.penalties {
@@ -103,9 +103,9 @@ func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
 	return v
 }
 
-// hasTurns reports whether requests can have turns under a limit that lacks tokens. At the
-// beginning of a window, Count requests have their turns together, and these may be too many for
-// another limit.
+// canQueue reports whether requests may wait for a turn when part lacks tokens. A window releases
+// Count requests at once when it begins, so it can queue only if every limit of the rule allows
+// such a burst.
 func (k keyBuckets) hasTurns(part *limit.Part) bool {
 	if !part.CanOwe() {
 		return false
@@ -132,7 +132,8 @@ func (k keyBuckets) available(t limit.Time) int64 {
 	return least
 }
 
-// deny returns the verdict after a part of the rule has asked for a wait. The longest wait counts.
+// deny returns a denial by the limit or penalty at index if wait exceeds v.RetryAfter, and
+// otherwise v. So the longest wait wins.
 func (k keyBuckets) deny(v Verdict, index int, wait int64) Verdict {
 	if time.Duration(wait) <= v.RetryAfter {
 		return v

@@ -13,24 +13,26 @@ import (
 // turn is refunded. A cancelled turn in the middle is remembered, and is refunded if it becomes the
 // last one.
 //
-// That memory is neither copied nor handed over. Without it a turn stays unused, which is safe.
+// Cancelled turns are neither copied nor handed over. A forgotten one stays unused, which is safe.
 
 // maxCancelled bounds the cancelled turns that a shard remembers.
 const maxCancelled = 4096
 
-// turn is the place of a request in the queue of one bucket.
+// turn is the position of a request in the queue of one bucket.
 type turn struct {
 	time, tokens int64
 }
 
-// cancelledTurns are the cancelled turns of one bucket that later turns still stand behind.
+// cancelledTurns are the cancelled turns of one bucket that can't be refunded yet, because later
+// turns follow them.
 type cancelledTurns struct {
-	part  *limit.Part // under other numbers the times mean nothing
+	part  *limit.Part // the limit under which the times are valid
 	turns []turn      // sorted by time
 }
 
-// cancel gives the turn of a receipt back, under each limit as far as that is safe. The Verdict has
-// no refund if the turn stays unused for certain.
+// cancel refunds a queued request under each limit where its turn is the last, and otherwise
+// remembers the turn for a later refund. Verdict.Charged is 0 if neither is possible under some
+// limit.
 func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 	cancelled := turn{time: t.Now - int64(r.Age), tokens: r.Tokens}
 	refunded := r.Tokens
@@ -58,7 +60,7 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 	return Verdict{Allowed: true, Charged: -refunded}
 }
 
-// isLast reports whether nobody waits for a later turn than u in a bucket.
+// isLastTurn reports whether u is the last turn in the bucket's queue.
 func isLast(b limit.Bucket, u turn, t limit.Time) bool {
 	if b.IsFull(t.Now) || !b.Part.CanOwe() {
 		return true
@@ -77,7 +79,7 @@ func refundTurn(b limit.Bucket, u turn, t limit.Time) limit.Bucket {
 }
 
 // takeCancelled removes the cancelled turns of a bucket from the shard, and returns those that are
-// still ahead.
+// still in the future. It returns nil if part is nil or the limit changed.
 func (sh *shard) takeCancelled(id Digest, part *limit.Part, now int64) []turn {
 	c, ok := sh.cancelled[id]
 	if !ok {
@@ -98,7 +100,7 @@ func (sh *shard) putCancelled(id Digest, part *limit.Part, turns []turn) {
 	if sh.cancelled == nil {
 		sh.cancelled = map[Digest]cancelledTurns{}
 	}
-	own := *part // the store reuses its own Parts for other numbers
+	own := *part // copy the Part, which belongs to the store's table of Specs
 	sh.cancelled[id] = cancelledTurns{&own, turns}
 	sh.cancelledCount += len(turns)
 }

@@ -8,17 +8,17 @@ import (
 
 // Usage is the answer to an Inspect: the state of a key under one limit or penalty.
 type Usage struct {
-	Used       int64 // tokens, with the debt
+	Used       int64 // used tokens, including the debt
 	Debt       int64
-	ResetAfter time.Duration // until the bucket is full
-	Blocked    time.Duration // until the block of the key ends
-	IsShared   bool          // the numbers are those of a shared bucket
-	Degraded   bool          // the numbers are those of a copy
-	IsUnknown  bool          // there are no numbers
+	ResetAfter time.Duration // time until the bucket is full
+	Blocked    time.Duration // time until the key's block ends
+	IsShared   bool          // the values come from a shared bucket
+	Degraded   bool          // the values come from a copy, not from the owner
+	IsUnknown  bool          // the usage is unknown, and all other fields are zero
 }
 
-// Inspection returns the request for the Usage of rule.Parts[part]. An Inspect borrows the fields
-// of other requests and their verdicts, and only this file knows which.
+// InspectRequest returns the request for the Usage of rule.Parts[part]. An Inspect reuses fields of
+// Request and Verdict with other meanings, which only this file knows.
 func Inspection(rule *limit.Rule, d Digest, part int) Request {
 	return Request{Op: Inspect, Rule: rule, Digest: d, Tokens: int64(part)}
 }
@@ -44,7 +44,7 @@ func (u Usage) verdict() Verdict {
 	return v
 }
 
-// UnknownUsage is the answer to an Inspect from a replica that can't tell the usage.
+// UnknownUsage returns the answer to an Inspect from a replica that doesn't know the usage.
 func UnknownUsage() Verdict { return Verdict{Allowed: true, Reason: ByPolicy} }
 
 // Usage unpacks the answer to an Inspect.
