@@ -10,21 +10,22 @@ import (
 // Bucket is a State together with the limit under which it refills. After the limit of a rule has
 // changed, that can still be the former limit. The zero Bucket is full.
 //
-// The methods take the limit p of the request, and keep three laws:
+// The methods take the limit p of the request, and obey three laws:
 //
 //  1. A change punishes nothing. A bucket that has used more than p allows has no debt: it keeps
-//     refilling under its former limit, unless p is faster. A denied request never makes the wait longer.
-//  2. A change creates no tokens. The consumption stays, and each moment refills the bucket under one
+//     refilling under its former limit, unless p is faster. A denied request never makes the wait
+//     longer.
+//  2. A change creates no tokens. The usage stays, and each moment refills the bucket under one
 //     limit only. So two limits may alternate, as they do in a rolling deploy.
-//  3. Looking changes nothing. The methods are pure, and the caller stores only the results of charges
-//     and denials.
+//  3. Reading changes nothing. The methods are pure, and the caller stores only the results of
+//     charges and denials.
 type Bucket struct {
 	Part *Part // may be nil if State is full
 	State
 }
 
-// Under returns the bucket converted to p, if its consumption fits into p. Otherwise the bucket has
-// no tokens under p. It then keeps its capacity, and refills at the rate of p if that is faster.
+// Under returns the bucket converted to p, if its usage fits into p. Otherwise the bucket has no
+// tokens under p. It then keeps its capacity, and refills at the rate of p if that is faster.
 func (b Bucket) Under(p *Part, t Time) Bucket {
 	if b.IsFull(t.Now) {
 		return Bucket{Part: p}
@@ -46,8 +47,8 @@ func (b Bucket) Under(p *Part, t Time) Bucket {
 	return converted
 }
 
-// withCapacity returns a limit that refills like p, and holds at least so many tokens. A state of p
-// is also a state of the result.
+// withCapacity returns a limit that refills like p, and holds at least the given number of tokens.
+// A state of p is also a state of the result.
 func (p *Part) withCapacity(tokens int64) *Part {
 	if tokens <= p.Spec.Burst {
 		return p
@@ -55,17 +56,18 @@ func (p *Part) withCapacity(tokens int64) *Part {
 	spec := p.Spec
 	spec.Burst = tokens
 	rule, err := NewRule([]Part{{ID: p.ID, Spec: spec}}, 0)
-	if err != nil { // so many tokens would need more than maxFill
+	if err != nil { // refilling that many tokens would take longer than maxRefillNanos
 		return p
 	}
 	return &rule.Parts[0]
 }
 
-// IsUnder reports whether the bucket refills under the numbers of p.
+// IsUnder reports whether the bucket's own limit has the same Spec as p.
 func (b Bucket) IsUnder(p *Part) bool { return b.Part != nil && b.Part.SameSpec(p) }
 
-// Take is Part.Take for a bucket that may be under a former limit. If the request is denied, next
-// has the same consumption as b, and is under the limit that lets the request pass sooner.
+// Take charges n tokens if p allows them, and otherwise returns the nanoseconds to wait. Unlike
+// Part.Take, it handles a bucket that is still under a former limit. After a denial, next has the
+// same usage as b, and is under whichever limit lets the request pass sooner.
 func (b Bucket) Take(p *Part, n int64, t Time) (next Bucket, wait int64) {
 	next = b.Under(p, t)
 	if b.IsFull(t.Now) || b.IsUnder(p) {
@@ -75,7 +77,7 @@ func (b Bucket) Take(p *Part, n int64, t Time) (next Bucket, wait int64) {
 	if !p.canHold(n) {
 		return b, math.MaxInt64
 	}
-	most := p.Spec.Burst - p.Kept - n // the largest consumption with which the request passes
+	most := p.Spec.Burst - p.Kept - n // the largest usage with which the request passes
 	wait = next.Part.Until(next.State, most, t)
 	if wait == 0 {
 		return next.Charge(n, t), 0
@@ -91,8 +93,9 @@ func (b Bucket) Charge(n int64, t Time) Bucket {
 	return Bucket{b.Part, b.Part.Charge(b.State, n, t)}
 }
 
-// MayIgnore reports whether a refund may wrongly have no effect: the bucket has moved, and its
-// window began so shortly after the charge that the time on the way could explain it.
+// MayIgnoreRefund reports whether a valid refund might have no effect. That can happen after the
+// bucket moved between replicas: the transit time shifts its window, so a charge from the start of
+// the window seems to belong to the previous one.
 func (b Bucket) MayIgnore(r Receipt, t Time) bool {
 	if !r.HasMoved || b.IsFull(t.Now) || b.Part.IsSteady() {
 		return false
@@ -112,8 +115,8 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 		return Bucket{b.Part, b.Part.Refund(b.State, -n, r, t)}
 	}
 	if fitsOwnLimit := n <= b.Part.Spec.Burst-b.Used(t); fitsOwnLimit && r.Tokens > 0 {
-		// p may be the limit of an old request. Converted to it, the bucket could refill much
-		// faster.
+		// Charge without converting: p may be the outdated limit of an old request, under which the
+		// bucket could refill much faster.
 		return b.Charge(n, t)
 	}
 	current := b.Under(p, t)
@@ -125,7 +128,7 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 	// The bucket's own limit may have admitted the request. Then the cost must not become a longer
 	// debt under p.
 	own := b.Charge(n, t)
-	if own.Used(t)-b.Used(t) < n { // the bucket's own limit can't owe so much
+	if own.Used(t)-b.Used(t) < n { // the bucket's own limit can't hold that much debt
 		return own.Merge(charged, t)
 	}
 	if p.CanOwe() && charged.FullAt <= own.FullAt {
@@ -134,7 +137,7 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 	return own.Under(p, t)
 }
 
-// Used returns the consumption in tokens.
+// Used returns the usage in tokens.
 func (b Bucket) Used(t Time) int64 {
 	if b.IsFull(t.Now) {
 		return 0
@@ -142,7 +145,7 @@ func (b Bucket) Used(t Time) int64 {
 	return b.Part.Used(b.State, t)
 }
 
-// Debt returns the consumption above the capacity of the bucket's own limit.
+// Debt returns the usage above the capacity of the bucket's own limit.
 func (b Bucket) Debt(t Time) int64 {
 	if b.IsFull(t.Now) {
 		return 0
@@ -159,7 +162,7 @@ func (b Bucket) Left(p *Part, t Time) (remaining, reset int64) {
 	return max(0, p.Spec.Burst-b.Used(t)), b.FullAt - t.Now
 }
 
-// Merge returns the bucket with the larger consumption, under the limit that it has.
+// Merge returns the bucket with the larger usage, which keeps its own limit.
 func (b Bucket) Merge(other Bucket, t Time) Bucket {
 	if other.Part != nil && b.IsUnder(other.Part) {
 		return Bucket{b.Part, b.Part.Merge(b.State, other.State, t)}

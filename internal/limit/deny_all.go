@@ -2,8 +2,8 @@ package limit
 
 import "math"
 
-// denyAll is the algorithm of a limit with a Count of 0. The store also denies all requests
-// under a Concurrent limit. It has no state: after a change to 0 a Bucket stays under its former
+// denyAll is the algorithm of a limit with a Count of 0. The store also denies all requests under a
+// Concurrent limit. denyAll has no state: after Count changes to 0, a Bucket stays under its former
 // limit.
 type denyAll struct{}
 

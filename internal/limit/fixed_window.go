@@ -2,11 +2,11 @@ package limit
 
 import "sort"
 
-// fixedWindow is the algorithm of FixedWindow. At the end of a window, Count tokens come back.
-// If the window has used more, the excess counts in the next window.
+// fixedWindow is the algorithm of FixedWindow. At the end of a window, Count tokens come back. If
+// the window has used more, the excess carries over to the next window.
 //
-// State.Detail is the consumption at the time of the last charge. State.FullAt is the end of the
-// last window in which a part of it counts.
+// State.Detail is the usage at the time of the last charge. State.FullAt is the end of the last
+// window to which some of that usage carries over.
 type fixedWindow struct {
 	Spec
 	windows
@@ -34,12 +34,13 @@ func (f *fixedWindow) Charge(s State, n int64, t Time) State {
 	return f.state(add(used, n), end, t)
 }
 
-// AddLate reads s.FullAt also in a full bucket, as the end of its last window.
+// AddLate implements Algorithm. Even if s is full, it uses s.FullAt as the end of the bucket's last
+// window.
 func (f *fixedWindow) AddLate(s, late State, n int64, t Time) State {
 	_, lateEnd := f.current(late, t)
 	if s.IsFull(t.Now) {
 		if !f.FollowsClock() && s.FullAt > 0 && f.isEarlierWindow(s.FullAt-(lateEnd-f.Per)) {
-			return s // some late charges may belong to that window
+			return s // forgive the charges: some may belong to the window that ended
 		}
 		return f.state(n, lateEnd, t)
 	}
@@ -62,7 +63,7 @@ func (f *fixedWindow) Used(s State, t Time) int64 {
 }
 
 // Convert keeps the beginning of the window, which then ends one new period later. Aligned windows
-// and calendar windows end when the clock says.
+// and calendar windows end at the next boundary on the wall clock.
 func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*fixedWindow)
 	if !ok {
@@ -74,27 +75,28 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	switch {
 	case withNewCount == f.Spec: // the window keeps its end, even if the clocks of replicas differ
 	case f.FollowsClock() || old.FollowsClock():
-		// A window of the clock began before its first request. Counting from there would give
-		// tokens back for time in which they weren't used.
+		// Don't keep the old start: a clock-aligned window began before its first request, so
+		// counting from there would return tokens for a time in which they weren't used.
 		end = t.Now + f.left(t)
 	default:
-		end = old.after(end, -1, t) + f.Per // if that is over, each window since then has given Count back
+		// If this end is in the past, each window that ended has returned Count tokens.
+		end = old.after(end, -1, t) + f.Per
 	}
 	return f.state(used, end, t)
 }
 
-// current returns the consumption in the window that contains t, and the end of the window.
+// current returns the usage in the window that contains t, and the end of the window.
 func (f *fixedWindow) current(s State, t Time) (used, end int64) {
 	if s.IsFull(t.Now) {
 		return 0, t.Now + f.left(t)
 	}
 	used = int64(s.Detail)
-	windows := int((used - 1) / f.Count) // after the window of the last charge, until s.FullAt
+	windows := int((used - 1) / f.Count) // the number of later windows that the usage carries over to
 	left := sort.Search(windows, func(i int) bool { return f.after(s.FullAt, int64(-i-1), t) <= t.Now })
 	return used - int64(windows-left)*f.Count, f.after(s.FullAt, int64(-left), t)
 }
 
-// state returns the state for a consumption in the window that ends at end.
+// state returns the state for a usage in the window that ends at end.
 func (f *fixedWindow) state(used, end int64, t Time) State {
 	if used <= 0 {
 		return State{}
@@ -105,7 +107,7 @@ func (f *fixedWindow) state(used, end int64, t Time) State {
 	return State{FullAt: f.after(end, (used-1)/f.Count, t), Detail: uint64(used)}
 }
 
-// after returns the end of another window: n windows after the window that ends at end.
+// endAfter returns the end of the n-th window after the one that ends at end. n may be negative.
 func (f *fixedWindow) after(end, n int64, t Time) int64 {
 	if n == 0 {
 		return end

@@ -9,7 +9,7 @@ import (
 
 // Part is one limit or penalty of a rule, ready for use.
 type Part struct {
-	ID   uint64 // distinguishes the buckets of one key; never depends on the numbers
+	ID   uint64 // distinguishes the buckets of one key; independent of Count and Burst
 	Spec Spec
 	Kept int64 // tokens that every request must leave in the bucket; at least 0
 	Algorithm
@@ -17,18 +17,18 @@ type Part struct {
 	spec unique.Handle[Spec]
 }
 
-// SameSpec reports whether two parts of rules have equal Specs, by one comparison of pointers.
+// SameSpec reports whether p and q have equal Specs. It costs one pointer comparison.
 func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 
 // Queues reports whether an allowed request waits until the earlier charges are back.
 func (p *Part) Queues() bool { return p.Spec.Kind == LeakyBucket }
 
-// ExtraBytes returns the most memory that a state can have outside of the State itself.
+// ExtraBytes returns the maximum memory that a state uses beyond the State struct.
 func (p *Part) ExtraBytes() int {
 	if p.Spec.Kind != SlidingLog {
 		return 0
 	}
-	return 100 + 9*int(p.Spec.Burst) // with its entry in a map, and what the allocator rounds up
+	return 100 + 9*int(p.Spec.Burst) // includes the map entry and the allocator's rounding
 }
 
 // CanOwe reports whether the bucket can have a debt.
@@ -54,9 +54,9 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	return p.Charge(s, n, t), 0
 }
 
-// LeastWait returns a time for which a bucket must still lack the tokens of a request, if it lacks
-// them at t and a request for so many more tokens has to wait for wait nanoseconds. The result is 0
-// if that tells nothing.
+// LeastWait derives a lower bound for a denied request's wait from the denial of a larger request.
+// more is the difference in tokens, and wait is the larger request's wait at t, in nanoseconds. The
+// bucket must lack the tokens for both requests at t. The result is 0 if no bound follows.
 func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 	window, isFixed := p.Algorithm.(*fixedWindow)
 	switch {
@@ -66,7 +66,7 @@ func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 		return 0
 	case p.IsSteady():
 		return max(0, wait-p.Charge(State{}, more, Time{}).FullAt)
-	case isFixed && p.Spec.Calendar: // as below, but these windows differ in length
+	case isFixed && p.Spec.Calendar: // calendar windows vary in length, so look up this one's end
 		return min(wait, window.left(t))
 	case isFixed: // no token comes back before the end of the window
 		return (wait-1)%p.Spec.Per + 1
@@ -77,8 +77,8 @@ func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 // canHold reports whether a full bucket would allow a request for n tokens.
 func (p *Part) canHold(n int64) bool { return p.Spec.Burst > 0 && n <= p.Spec.Burst-p.Kept }
 
-// Merge returns the state with the larger consumption at the time t. Two states of one bucket
-// meet only after a network split. Merge is commutative, associative and idempotent.
+// Merge returns the state with the larger usage at the time t. Two states of one bucket meet only
+// after a network split. Merge is commutative, associative and idempotent.
 func (p *Part) Merge(a, b State, t Time) State {
 	order := cmp.Or(
 		cmp.Compare(p.Used(a, t), p.Used(b, t)),

@@ -3,15 +3,15 @@ package limit
 import "time"
 
 const (
-	// clockError is how far the clocks of two healthy replicas may differ.
+	// maxClockSkew is how far the clocks of two healthy replicas may differ.
 	clockError = int64(time.Second)
-	// maxRepeat is the longest step back across the end of a window that doesn't begin the window
-	// again.
+	// maxStepBack is how far the clock may step back across a window boundary without reopening the
+	// previous window.
 	maxRepeat = int64(time.Minute)
 )
 
-// Realign returns the state after the wall clock has stepped by so many nanoseconds. t has the new
-// wall clock. Only a fixed window that follows the clock changes: it ends when the new clock says.
+// Realign returns the state after the wall clock jumped by step nanoseconds. t holds the new wall
+// time. Only aligned and calendar fixed windows change: their end follows the new clock.
 func (p *Part) Realign(s State, step int64, t Time) State {
 	f, ok := p.Algorithm.(*fixedWindow)
 	if !ok || !f.FollowsClock() {
@@ -20,10 +20,11 @@ func (p *Part) Realign(s State, step int64, t Time) State {
 	used, end := f.current(s, t)
 	offset := end - (t.Now + f.left(t))
 	if max(offset, -offset) < min(clockError, max(step, -step)/2) {
-		// The bucket comes from a replica whose clock was right, or was corrected first.
+		// The window is aligned already. The bucket came from a replica whose clock was right, or
+		// was corrected first.
 		return s
 	}
-	// A clock that was far ahead must not lock the key out until that date.
+	// Cap the window's end: a clock that was far ahead must not lock the key out until that date.
 	grace := min(maxRepeat, f.Per/2)
 	soon := Time{Now: t.Now + grace, Wall: t.Wall + grace}
 	return f.state(used, min(end-step, soon.Now+f.left(soon)), t)

@@ -13,13 +13,13 @@ import (
 // MaxParts is the largest number of limits and penalties in a rule.
 const MaxParts = 8
 
-// Rule is the part of a rule that the owner of a key needs: identities and numbers, but no
-// names. It is immutable.
+// Rule is the part of a rule that the owner of a key needs: IDs and parameters, but no names. It is
+// immutable.
 type Rule struct {
 	Parts     []Part // the limits, then the penalties
 	Penalties int    // the number of penalties at the end of Parts
-	Yields    bool   // a limit has Kept tokens
-	Encoded   string // the rule for DecodeRule; equal for two rules that decide alike
+	Yields    bool   // some limit has Reserved tokens
+	Encoded   string // wire form, read by DecodeRule; equal for equivalent rules
 	// Slack is the number of tokens of a key that all askers together may admit before the owner
 	// knows. The owner doesn't need it, so it isn't encoded. Set it before the rule is used.
 	Slack int64
@@ -27,13 +27,13 @@ type Rule struct {
 	share atomic.Pointer[share]
 }
 
-// share is the last result of Rule.Share.
+// cachedShare is the last result of Rule.Share.
 type share struct {
 	replicas int
 	rule     *Rule
 }
 
-// NewRule makes a rule of 1 to MaxParts parts, with penalties at the end. Each part needs an ID
+// NewRule builds a rule of 1 to MaxParts parts, with penalties at the end. Each part needs an ID
 // and a Spec; NewRule adds the Algorithm.
 func NewRule(parts []Part, penalties int) (*Rule, error) {
 	limits := len(parts) - penalties
@@ -69,9 +69,9 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 	return r, nil
 }
 
-// Share returns the rule for one replica if all replicas decide alone. Each replica gets an
-// equal share of the rate and of the burst, but at least one token. Share remembers the last
-// result, and is safe for concurrent use.
+// Share returns the rule for one replica if all replicas decide alone. Each replica gets an equal
+// share of the rate and of the burst, but at least one token. Share caches the last result, and is
+// safe for concurrent use.
 func (r *Rule) Share(replicas int) *Rule {
 	if replicas <= 1 {
 		return r
@@ -86,7 +86,7 @@ func (r *Rule) Share(replicas int) *Rule {
 	}
 	rule, err := NewRule(parts, r.Penalties)
 	if err != nil {
-		return r // the machine has lost the file of a time zone since NewRule
+		return r // a time zone file became unreadable after r was built
 	}
 	r.share.Store(&share{replicas, rule})
 	return rule

@@ -12,7 +12,7 @@ import (
 // large numbers, six single bytes and a zone.
 const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZone)
 
-// code writes or reads a part of Rule.Encoded.
+// code encodes or decodes one Part of Rule.Encoded.
 func (p *Part) code(c *wire.Codec, isPenalty *bool) {
 	wire.Fixed(c, &p.ID)
 	wire.Number(c, &p.Spec.Kind)
@@ -29,8 +29,8 @@ func (p *Part) code(c *wire.Codec, isPenalty *bool) {
 
 var errMalformed = errors.New("limit: malformed rule")
 
-// DecodeRule makes a rule from Rule.Encoded. Each rule has a single encoding. All other bytes are
-// an error, and so are the errors of NewRule.
+// DecodeRule parses Rule.Encoded. It returns an error unless b is the canonical encoding of a rule
+// that NewRule accepts.
 func DecodeRule(b []byte) (*Rule, error) {
 	var parts []Part
 	penalties := 0

@@ -5,7 +5,7 @@ import (
 	"sort"
 )
 
-// slidingLog is the algorithm of SlidingLog. State.Log has the time of each charged token. A
+// slidingLog is the algorithm of SlidingLog. State.Log holds the time of each charged token. A
 // token is back after the time Per. A SlidingLog never has a debt.
 type slidingLog struct{ Spec }
 
@@ -63,7 +63,7 @@ func (l *slidingLog) Convert(s State, from *Part, t Time) State {
 	return l.state(l.current(l.state(old.current(s, t)), t))
 }
 
-// current returns the log without the tokens that are back.
+// current returns the log without its expired entries.
 func (l *slidingLog) current(s State, t Time) Log {
 	log := s.Log.times()
 	return log[sort.Search(len(log), func(i int) bool { return log[i]+l.Per > t.Now }):]
@@ -73,7 +73,7 @@ func (l *slidingLog) current(s State, t Time) Log {
 func (l *slidingLog) append(log Log, n int64, t Time) State {
 	charged := t.Now
 	if len(log) > 0 {
-		charged = max(charged, log[len(log)-1]) // a request may be late, but the log stays in order
+		charged = max(charged, log[len(log)-1]) // keep the log sorted even if requests are reordered
 	}
 	return l.state(slices.Concat(log, slices.Repeat(Log{charged}, int(max(0, n)))))
 }

@@ -1,18 +1,17 @@
 package limit
 
-// slidingWindow is the algorithm of SlidingWindow. The current window counts, and a share of the
-// window before. elapsed is the time since the current window began. The consumption is
+// slidingWindow is the algorithm of SlidingWindow. It counts the current window plus a share of the
+// previous one. elapsed is the time since the current window began. The usage is
 //
-//	current + before·(Per - elapsed)/Per
+//	current + previous·(Per - elapsed)/Per
 //
-// without the fraction of a token. If a window has used more than Count, the excess counts in the
-// next window.
+// rounded down. If a window has used more than Count, the excess carries over to the next window.
 type slidingWindow struct{ periodicWindows }
 
-// windowPair has the tokens of two windows.
+// windowPair holds the tokens charged in the previous and the current window.
 type windowPair struct {
 	before, current int64
-	elapsed         int64 // since the current window began
+	elapsed         int64 // nanoseconds since the current window began
 }
 
 func (w *slidingWindow) Until(s State, used int64, t Time) int64 {
@@ -26,10 +25,11 @@ func (w *slidingWindow) Charge(s State, n int64, t Time) State {
 	return w.state(p, t)
 }
 
-// AddLate adds the window before only to a full bucket, whose windows can begin like those of late.
+// AddLate implements Algorithm. It adds late's previous window only if s is full, because only then
+// can s adopt late's window boundaries.
 func (w *slidingWindow) AddLate(s, late State, n int64, t Time) State {
 	l := w.pair(late, t)
-	others := w.Used(late, t) - n // they are the newest, in doubt
+	others := w.Used(late, t) - n // tokens to leave out, assumed to be the newest
 	current := max(0, l.current-others)
 	if s.IsFull(t.Now) {
 		if others > l.current {
@@ -69,7 +69,7 @@ func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 		return w.Charge(State{}, from.Used(s, t), t)
 	}
 	p := old.pair(s, t)
-	if old.Per != w.Per { // the window before would get another weight
+	if old.Per != w.Per { // fold in the previous window, whose weight would change
 		p = w.next(windowPair{current: old.Used(s, t), elapsed: p.elapsed}, p.elapsed/w.Per)
 	}
 	return w.state(p, t)
@@ -82,7 +82,7 @@ func (w *slidingWindow) pair(s State, t Time) windowPair {
 	}
 	p := windowPair{before: int64(s.Before), current: int64(s.Detail)}
 	begin := s.FullAt - w.until(p, 0)
-	p.elapsed = max(0, t.Now-begin) // a request may be late
+	p.elapsed = max(0, t.Now-begin) // a delayed request may predate the window
 	return w.next(p, p.elapsed/w.Per)
 }
 
@@ -93,7 +93,7 @@ func (w *slidingWindow) state(p windowPair, t Time) State {
 	return State{FullAt: add(t.Now-p.elapsed, w.until(p, 0)), Detail: uint64(p.current), Before: uint32(p.before)}
 }
 
-// next returns the pair n windows later.
+// advance returns the pair n windows later.
 func (w *slidingWindow) next(p windowPair, n int64) windowPair {
 	if n == 0 {
 		return p
@@ -105,7 +105,7 @@ func (w *slidingWindow) next(p windowPair, n int64) windowPair {
 	}
 }
 
-// until returns the time from the beginning of the current window until the consumption is at
+// elapsedAtUsage returns the time from the beginning of the current window until the usage is at
 // most the given number of tokens.
 func (w *slidingWindow) until(p windowPair, tokens int64) int64 {
 	windows := int64(0)
@@ -116,6 +116,6 @@ func (w *slidingWindow) until(p windowPair, tokens int64) int64 {
 	if p.current+p.before <= tokens {
 		return windows * w.Per
 	}
-	// The smallest elapsed with before·(Per - elapsed)/Per < tokens + 1 - current.
+	// The smallest elapsed with previous·(Per - elapsed)/Per < tokens + 1 - current.
 	return (windows+1)*w.Per - mulDiv(tokens+1-p.current, w.Per, p.before) + 1
 }

@@ -6,15 +6,15 @@ import (
 )
 
 const (
-	// maxFill is the longest time in which an empty bucket becomes full: 146 years, in
+	// maxRefillNanos is the longest time in which an empty bucket becomes full: 146 years, in
 	// nanoseconds. The store's clock stays below the same number.
 	maxFill = 1 << 62
-	// maxLog is the largest Count of a SlidingLog.
+	// maxLogLen is the largest Count of a SlidingLog.
 	maxLog = 1024
 )
 
-// isPossible reports whether the algorithm can count with the numbers. newCalendar checks Per
-// and Zone of a calendar.
+// isValid reports whether the algorithm supports the parameters. For a calendar limit, newCalendar
+// checks Per and Zone.
 func (s Spec) isPossible() bool {
 	if s.Count < 0 || s.Burst < 0 || (s.Count == 0) != (s.Burst == 0) {
 		return false
@@ -42,16 +42,16 @@ func (s Spec) isPossible() bool {
 // FollowsClock reports whether windows begin and end at fixed times of the wall clock.
 func (s Spec) FollowsClock() bool { return s.Aligned || s.Calendar }
 
-// fillsInTime reports whether Burst·Per/Count ≤ maxFill.
+// fillsInTime reports whether Burst·Per/Count ≤ maxRefillNanos.
 func (s Spec) fillsInTime() bool {
 	hi, lo := bits.Mul64(uint64(s.Burst), uint64(s.Per))
 	maxHi, maxLo := bits.Mul64(uint64(s.Count), maxFill)
 	return hi < maxHi || hi == maxHi && lo <= maxLo
 }
 
-// share returns the limit of one replica: 1/replicas of the rate and of the burst, but at least
-// one token. Windows keep their length, so only the Count is divided and rounded down. The
-// same goes for a bucket if the longer Per would be too long.
+// share returns the limit of one replica: 1/replicas of the rate and of the burst, but at least one
+// token. For a token or leaky bucket it multiplies Per, which is exact. For a window, or if Per
+// would become too long, it divides Count and rounds down.
 func (s Spec) share(replicas int64) Spec {
 	if s.Count == 0 {
 		return s
@@ -66,7 +66,7 @@ func (s Spec) share(replicas int64) Spec {
 	return s
 }
 
-// add returns a + b, or the largest int64 if the sum is larger.
+// saturatingAdd returns a + b, or the largest int64 if the sum is larger.
 func add(a, b int64) int64 {
 	if b > 0 && a > math.MaxInt64-b {
 		return math.MaxInt64

@@ -7,7 +7,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// Code writes or reads the state. Part.IsPossible must check a state from another replica.
+// Code encodes or decodes the state. Check a state from another replica with Part.IsValidState.
 func (s *State) Code(c *wire.Codec) {
 	wire.Time(c, &s.FullAt)
 	wire.Number(c, &s.Detail)
@@ -32,7 +32,7 @@ func EncodeStates(states []State, now int64) []byte {
 
 var errStates = errors.New("limit: malformed states")
 
-// DecodeStates reads the result of EncodeStates, and checks that it has a possible state for each
+// DecodeStates reads the result of EncodeStates, and checks that it holds a valid state for each
 // limit of the rule.
 func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 	c := wire.Codec{B: b, Reading: true, Now: now}
@@ -52,7 +52,7 @@ func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 	return states, nil
 }
 
-// IsPossible reports whether the algorithm can have made the state. Other states could make
+// IsValidState reports whether the algorithm could have produced the state. Other states could make
 // the algorithm panic.
 func (p *Part) IsPossible(s State, now int64) bool {
 	if p.Spec.Kind != SlidingLog || s.Log == nil && s.IsFull(now) {

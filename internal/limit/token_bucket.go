@@ -10,13 +10,13 @@ import (
 // full: State.FullAt minus State.Detail/tokens nanoseconds, without any rounding. Annex A calls
 // this point the theoretical arrival time.
 type gcra struct {
-	tokens, period uint64 // Count and Per without common divisors
+	tokens, period uint64 // Count and Per, reduced to lowest terms
 	burst          int64
-	one, all       span // the times in which one token and Burst tokens come back
+	one, all       span // the refill times of one token and of Burst tokens
 }
 
-// span is a length of time: nanos minus part/gcra.tokens nanoseconds. part is below
-// gcra.tokens. So nanos is the length rounded up.
+// span is an exact duration: nanos minus fraction/gcra.tokens nanoseconds. fraction is below
+// gcra.tokens, so nanos is the duration rounded up.
 type span struct {
 	nanos int64
 	part  uint64
@@ -41,14 +41,14 @@ func (g *gcra) Charge(s State, n int64, t Time) State {
 	return g.state(g.add(owed(s, t.Now), g.cost(n)), t.Now)
 }
 
-// AddLate leaves out the part of a token that has come back.
+// AddLate adds n tokens, minus the fraction of a token that late has already refilled.
 func (g *gcra) AddLate(s, late State, n int64, t Time) State {
 	if n == 0 {
 		return s
 	}
 	all := owed(late, t.Now)
 	back := g.sub(g.cost(g.used(all)), all)
-	if back.nanos < 0 { // a cost has a maximum
+	if back.nanos < 0 { // possible because refillTime is capped
 		back = span{}
 	}
 	return g.state(g.add(owed(s, t.Now), g.sub(g.cost(n), back)), t.Now)
@@ -57,13 +57,13 @@ func (g *gcra) AddLate(s, late State, n int64, t Time) State {
 // Refund gives back at most the share 1 - Age/T of the charge. T is the time in which an empty
 // bucket becomes full. A busy bucket gets the share Age/T of its tokens back during the time Age,
 // so these tokens must not come back again. A longer memory of charges would allow exact refunds,
-// but a bucket has room for one point in time.
+// but a bucket stores only one point in time.
 func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
 	if int64(r.Age) >= g.all.nanos {
 		return s
 	}
 	back, most := g.cost(n), g.cost(r.Tokens)
-	// cost · Age/T = tokens · Age/burst. The right side needs no rounded T.
+	// Subtract refillTime · Age/T, computed as tokens · Age/burst to avoid the rounded T.
 	if most.nanos -= mulDiv(g.used(most), int64(r.Age), g.burst); most.nanos < back.nanos {
 		back = most
 	}
@@ -80,8 +80,8 @@ func (g *gcra) Convert(s State, from *Part, t Time) State {
 	if !ok {
 		return g.Charge(State{}, from.Used(s, t), t)
 	}
-	// The consumption is tokens + rest/old.period. Multiplied by g.period, the result is a time
-	// in units of 1/g.tokens nanoseconds.
+	// The usage is tokens + rest/old.period. Multiplied by g.period, the result is a time in units
+	// of 1/g.tokens nanoseconds.
 	tokens, rest := old.divide(owed(s, t.Now))
 	hi, lo := bits.Mul64(rest, g.period)
 	part, remainder := bits.Div64(hi, lo, old.period)
@@ -93,7 +93,7 @@ func (g *gcra) Convert(s State, from *Part, t Time) State {
 	return g.state(g.span(hi+carry, lo), t.Now)
 }
 
-// owed returns the time until the bucket is full.
+// timeToFull returns the time until the bucket is full.
 func owed(s State, now int64) span {
 	if s.IsFull(now) {
 		return span{}
@@ -105,7 +105,7 @@ func (g *gcra) state(owed span, now int64) State {
 	return State{FullAt: add(now, owed.nanos), Detail: owed.part}
 }
 
-// cost returns the time in which n tokens come back.
+// refillTime returns the time in which n tokens come back.
 func (g *gcra) cost(n int64) span {
 	if n == 1 {
 		return g.one
@@ -113,7 +113,8 @@ func (g *gcra) cost(n int64) span {
 	return g.span(bits.Mul64(uint64(n), g.period))
 }
 
-// span converts a 128-bit number of 1/tokens nanoseconds. The result is at most maxFill.
+// span converts a 128-bit duration in units of 1/g.tokens nanoseconds to a span, capped at
+// maxRefillNanos.
 func (g *gcra) span(hi, lo uint64) span {
 	if hi >= g.tokens {
 		return span{nanos: maxFill}

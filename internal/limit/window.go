@@ -7,7 +7,7 @@ import (
 
 // windows says where the windows of a limit begin and end.
 type windows interface {
-	// left returns the time until the end of the window that contains t.
+	// timeLeft returns the time until the end of the window that contains t.
 	left(t Time) int64
 	// length returns the length of n windows. The first window begins at wall, in nanoseconds
 	// since 1970 UTC. For a negative n, the last window ends at wall, and the length is negative.
@@ -31,8 +31,8 @@ func (w periodicWindows) left(t Time) int64 {
 
 func (w periodicWindows) length(_, n int64) int64 { return n * w.Per }
 
-// maxUsed returns the largest consumption that a window can have. The excess counts in the next
-// windows for up to maxFill.
+// maxUsed returns the largest usage that a window can have. The excess carries over to later
+// windows for at most maxRefillNanos.
 func (s Spec) maxUsed() int64 {
 	windows := maxFill / s.Per
 	if s.Count > math.MaxInt64/windows {
@@ -41,12 +41,12 @@ func (s Spec) maxUsed() int64 {
 	return s.Count * windows
 }
 
-// isEarlierWindow reports whether some charges of a window may lie before another one, which has
-// begun so much later. A hundredth of a window doesn't count: the first request under a monthly
-// quota may well be reported after the second one has opened the window.
+// isEarlierWindow reports whether a window that began lead nanoseconds before another is treated as
+// a separate, earlier window. A lead of up to 1% of Per is tolerated: the first request under a
+// monthly quota may well be reported after the second one opened the window.
 func (s Spec) isEarlierWindow(lead int64) bool { return lead > s.Per/100 }
 
-// maxTransit bounds the time that a bucket is taken to have been on its way between replicas.
+// maxTransit is the longest time that a bucket is assumed to spend in flight between replicas.
 const maxTransit = int64(time.Second)
 
 // windowsSince returns the number of windows that have begun since a charge. elapsed is the time
@@ -54,9 +54,10 @@ const maxTransit = int64(time.Second)
 func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 	age := int64(r.Age)
 	if r.HasMoved {
-		// Only durations travel, so the window has become younger by the time on its way. The
-		// charge that has opened it would seem to belong to the window before. The last charges of
-		// that window gain by this too, so the time is short; see Bucket.MayIgnore.
+		// Replicas exchange durations, so the transit time moved the window's start later, and the
+		// charge that opened the window would seem to belong to the previous one. Reduce the age to
+		// compensate, but only a little, because that also makes the last charges of the previous
+		// window refundable. See Bucket.MayIgnoreRefund.
 		age -= min(maxTransit, s.Per/1000)
 	}
 	if age <= elapsed {
@@ -65,9 +66,9 @@ func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 	return (age-elapsed-1)/s.Per + 1
 }
 
-// stillCounts returns the number of tokens of a charge that still count after some windows. Each
-// window gives Count tokens back, the oldest first. If the bucket had a debt before the charge,
-// the number can be larger, but a Receipt doesn't say by how much.
+// outstandingAfter returns how many tokens of a charge are still in use after the given number of
+// windows. Each window gives Count tokens back, the oldest first. If the bucket had a debt before
+// the charge, the number can be larger, but a Receipt doesn't say by how much.
 func (s Spec) stillCounts(tokens, windows int64) int64 {
 	if windows > tokens/s.Count {
 		return 0
