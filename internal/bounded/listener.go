@@ -9,38 +9,39 @@ import (
 )
 
 const (
-	// writeTimeout is the time for each write to a connection. A time for the whole response would
+	// writeTimeout applies to each write to a connection. A timeout for the whole response would
 	// include the wait in the queue of a leaky bucket.
 	writeTimeout = 10 * time.Second
-	// evictionTimeout is how long a listener waits for an evicted connection to end, before it evicts
-	// another.
+	// evictionTimeout is how long a listener waits for an evicted connection to end, before it
+	// evicts another.
 	evictionTimeout = 100 * time.Millisecond
 )
 
-// Connections returns most, or the n-th part of the files that the process may open if that is
-// less.
+// MaxConnections returns a connection limit: 1/n of the process's limit on open files, but no more
+// than most.
 func Connections(most, n int) int {
 	return int(max(1, min(uint64(most), fileLimit()/uint64(n))))
 }
 
-// Listener returns a listener that has at most n connections, and one that waits for its place.
+// Listener returns a listener that allows at most n open connections, plus one that Accept holds
+// back until another closes.
 //
-// A connection over the bound evicts the one that has been silent for the longest time. If it had
-// to wait instead, a stranger could lock everybody out by idle connections. An evicted connection
-// keeps its place until the server is done with it, so the work for it still counts.
+// A connection over the limit evicts the connection that has been idle longest. If it had to wait
+// instead, an attacker could lock everybody out with idle connections. An evicted connection counts
+// toward the limit until the server is done with it, which also bounds the running handlers.
 func Listener(l net.Listener, n int) net.Listener {
 	return &listener{Listener: l, sem: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]bool{}}
 }
 
 type listener struct {
 	net.Listener
-	sem       chan struct{} // has an element for each connection that is open or still causes work
-	events    atomic.Uint64 // numbers the reads and writes of all connections
+	sem       chan struct{} // semaphore, held by each connection until the server closes it
+	events    atomic.Uint64 // sequence number of the last read or write on any connection
 	closed    chan struct{}
 	closeOnce sync.Once
 
 	mu    sync.Mutex
-	conns map[*conn]bool // without the evicted ones
+	conns map[*conn]bool // open connections that weren't evicted
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -65,7 +66,8 @@ func (l *listener) Close() error {
 	return l.Listener.Close()
 }
 
-// acquire makes room for a connection. It returns false if the listener is closed meanwhile.
+// acquire takes the semaphore for a new connection, evicting others if necessary. It returns false
+// if the listener is closed meanwhile.
 func (l *listener) acquire() bool {
 	select {
 	case l.sem <- struct{}{}:
@@ -86,7 +88,8 @@ func (l *listener) acquire() bool {
 	}
 }
 
-// removeQuietest returns the connection that has been silent for the longest time, or nil.
+// removeQuietest removes the longest-idle connection from l.conns and returns it, or nil if there
+// is none.
 func (l *listener) removeQuietest() (quietest *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,7 +136,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// evict closes the socket. It also frees the place if the server is done with the connection.
+// evict closes the socket. It also releases the semaphore if the server is done with the
+// connection.
 func (c *conn) evict() {
 	c.evicted.Store(true)
 	_ = c.Conn.Close()
@@ -144,9 +148,9 @@ func (c *conn) evict() {
 
 // CloseWrite lets net/http deliver a refusal to a client that is still sending.
 //
-// net/http then sleeps for half a second before it calls Close. If an evicted connection kept its
-// place for that long, the listener would accept nobody, and evict healthy connections meanwhile.
-// So whichever of evict and CloseWrite comes second frees the place.
+// net/http then sleeps for half a second before it calls Close. If an evicted connection held the
+// semaphore for that long, the listener would accept nobody, and evict healthy connections
+// meanwhile. So whichever of evict and CloseWrite comes second releases the semaphore.
 func (c *conn) CloseWrite() error {
 	c.lingering.Store(true)
 	if c.evicted.Load() {

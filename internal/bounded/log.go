@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// RecordsPerMinute is the number of records that a log of Log passes on.
+// RecordsPerMinute is the rate limit of a logger returned by Log.
 const RecordsPerMinute = 10
 
-// Log returns a log for events that a stranger can cause. It passes RecordsPerMinute records on to
-// log, with their texts cut by Text. The next record after a gap has the number of the missing
-// ones, as "dropped".
+// Log returns a rate-limited logger for events that an attacker can cause. It forwards at most
+// RecordsPerMinute records per minute to log, and truncates their strings with Text. The first
+// record after a gap reports the number of missing records in the attribute "dropped".
 func Log(log *slog.Logger) *slog.Logger {
 	return slog.New(logHandler{log.Handler(), new(logBudget)})
 }
 
-// Attrs turns the arguments of a method of slog.Logger into attributes whose texts are cut by Text.
+// Attrs converts slog key-value arguments to attributes, and truncates long values with Text.
 func Attrs(args ...any) []slog.Attr {
 	var attrs []slog.Attr
 	for _, a := range slog.Group("", args...).Value.Group() {
@@ -61,12 +61,12 @@ func (h logHandler) WithGroup(name string) slog.Handler {
 	return logHandler{h.Handler.WithGroup(name), h.budget}
 }
 
-// logBudget counts the records of a minute.
+// logBudget limits the number of log records per minute.
 type logBudget struct {
 	mu      sync.Mutex
 	began   time.Time
 	passed  int
-	dropped int64 // since the last record that has passed
+	dropped int64 // records dropped since the last one that passed
 }
 
 // take reports whether a record may pass, and how many were dropped before it.

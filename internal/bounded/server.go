@@ -8,7 +8,7 @@ import (
 
 const (
 	maxHeaderBytes = 64 << 10
-	readTimeout    = 10 * time.Second // for the headers and the body of a request
+	readTimeout    = 10 * time.Second // covers the headers and the body of a request
 	// idleTimeout is longer than that of common proxies. Otherwise a proxy may send a request on a
 	// connection that the server is closing.
 	idleTimeout = 5 * time.Minute

@@ -1,4 +1,5 @@
-// Package clock has the time of a node, the [Timeline], and the type of its points, [Instant].
+// Package clock provides a node's monotonic time, the [Timeline], and points in that time, of type
+// [Instant].
 //
 // It is also the seam through which the simulator steps the wall clock of one node, and pauses its
 // background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere else
@@ -13,7 +14,7 @@ import (
 	"time"
 )
 
-// Clock is the wall clock and the scheduler of one process. It is safe for concurrent use.
+// Clock simulates the wall clock and the pauses of one process. It is safe for concurrent use.
 type Clock struct {
 	ahead     atomic.Int64                  // the sum of all steps and suspensions
 	suspended atomic.Int64                  // the sum of all suspensions
@@ -55,7 +56,8 @@ func (c *Clock) Suspend(d time.Duration) {
 	c.Step(d)
 }
 
-// suspendedTime grows by the length of each suspension. c may be nil.
+// suspendedTime returns the total time for which the machine was suspended, plus a constant. c may
+// be nil.
 func (c *Clock) suspendedTime() time.Duration {
 	if c == nil {
 		return machineSuspended()
@@ -63,8 +65,8 @@ func (c *Clock) suspendedTime() time.Duration {
 	return time.Duration(c.suspended.Load())
 }
 
-// Pause makes Hold wait until Resume. Both clocks go on, as after SIGSTOP. A second call has no
-// effect.
+// Pause makes WaitWhilePaused block until Resume. The wall clock and the monotonic clock keep
+// running, as after SIGSTOP. A second call has no effect.
 func (c *Clock) Pause() {
 	resumed := make(chan struct{})
 	c.resumed.CompareAndSwap(nil, &resumed)
@@ -77,8 +79,8 @@ func (c *Clock) Resume() {
 	}
 }
 
-// Hold waits while the Clock of ctx is paused, or until ctx ends. Call it without a lock: simulated
-// time stands still as long as a goroutine waits for a mutex.
+// WaitWhilePaused blocks while the Clock of ctx is paused, or until ctx ends. Call it without a
+// lock: simulated time stands still as long as a goroutine waits for a mutex.
 func Hold(ctx context.Context) {
 	c := From(ctx)
 	if c == nil {

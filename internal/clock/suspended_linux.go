@@ -7,17 +7,17 @@ import (
 	"unsafe"
 )
 
-// The ids for clock_gettime(2). Only the second clock counts while the machine is suspended.
+// Clock IDs for clock_gettime(2). Only clockBoottime advances while the machine is suspended.
 const (
 	clockMonotonic = 1
 	clockBoottime  = 7
 )
 
 // machineSuspended returns the time for which the machine was suspended since its boot, plus a
-// constant. It returns 0 if the kernel doesn't tell.
+// constant. It returns 0 if a clock can't be read.
 func machineSuspended() time.Duration {
 	best := time.Duration(math.MinInt64)
-	for range 3 { // a delay between the two calls makes the result too small
+	for range 3 { // keep the maximum: a delay between the two reads makes a sample too small
 		boot, hasBoot := readClock(clockBoottime)
 		monotonic, hasMonotonic := readClock(clockMonotonic)
 		if !hasBoot || !hasMonotonic {

@@ -14,22 +14,22 @@ const minJump = 50 * time.Millisecond
 // of the wall clock don't move it. Unlike the monotonic clock of package time it counts the time
 // for which a Linux machine was suspended. A Timeline is safe for concurrent use.
 //
-// After a step and after a suspension, the wall clock and the monotonic clock have another
-// distance. One call of time.Now reads both, so a Timeline needs no timer to notice.
+// A step or a suspension changes the offset between the wall clock and the monotonic clock. Each
+// call to time.Now reads both clocks, so a Timeline detects the change without a timer.
 type Timeline struct {
 	clock   *Clock
 	started time.Time
 	stepped func(epoch int64, now Instant)
 
 	epoch     atomic.Int64 // the wall clock at time 0
-	suspended atomic.Int64 // since the start
+	suspended atomic.Int64 // nanoseconds of suspension since the start
 
 	mu              sync.Mutex    // held by adjust
-	suspendedBefore time.Duration // from the boot to the start
+	suspendedBefore time.Duration // time spent suspended between boot and the start
 }
 
 // NewTimeline returns a Timeline at time 0. c may be nil. After a step of the wall clock, the next
-// call of Now calls stepped with the new Epoch and the time. stepped must not call Now.
+// call of Now calls onStep with the new Epoch and the current time. onStep must not call Now.
 func NewTimeline(c *Clock, stepped func(epoch int64, now Instant)) *Timeline {
 	t := &Timeline{clock: c, started: time.Now(), stepped: stepped, suspendedBefore: c.suspendedTime()}
 	t.epoch.Store(c.wallAt(t.started).UnixNano())
@@ -39,7 +39,7 @@ func NewTimeline(c *Clock, stepped func(epoch int64, now Instant)) *Timeline {
 // Epoch returns the wall clock at time 0, in nanoseconds since 1970 UTC. It changes with each step.
 func (t *Timeline) Epoch() int64 { return t.epoch.Load() }
 
-// Now returns the present time.
+// Now returns the current time.
 func (t *Timeline) Now() Instant {
 	now, epoch := t.read()
 	if !t.hasJumped(epoch) {
@@ -48,7 +48,7 @@ func (t *Timeline) Now() Instant {
 	return t.adjust()
 }
 
-// read returns the time, and the epoch that follows from the wall clock.
+// read returns the current time, and the epoch that the current wall clock implies.
 func (t *Timeline) read() (now Instant, epoch int64) {
 	both := time.Now()
 	elapsed := both.Sub(t.started) + time.Duration(t.suspended.Load())
@@ -59,19 +59,19 @@ func (t *Timeline) hasJumped(epoch int64) bool {
 	return time.Duration(epoch-t.epoch.Load()).Abs() >= minJump
 }
 
-// adjust finds out whether the machine was suspended or the wall clock was stepped.
+// adjust accounts for a suspension or a step of the wall clock, and returns the current time.
 func (t *Timeline) adjust() (now Instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	suspended := t.clock.suspendedTime() - t.suspendedBefore
-	if suspended-time.Duration(t.suspended.Load()) >= minJump/2 { // less is an error of measurement
+	if suspended-time.Duration(t.suspended.Load()) >= minJump/2 { // ignore measurement noise
 		t.suspended.Store(int64(suspended))
 	}
-	// Read again: another call may have been faster, or the thread may have lost its core between
-	// the two clocks.
+	// Read again: a concurrent call may have adjusted already, or the thread may have been
+	// preempted between reading the two clocks.
 	now, epoch := t.read()
 	if t.hasJumped(epoch) {
-		t.stepped(epoch, now) // first, so that other callers of Now wait for it
+		t.stepped(epoch, now) // before storing the epoch, so that other callers of Now wait
 		t.epoch.Store(epoch)
 		now, _ = t.read()
 	}

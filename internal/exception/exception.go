@@ -1,5 +1,5 @@
-// Package exception has the lasting exceptions of a rule, for single keys and for networks. A rules
-// file attaches them to its rules, and the node applies them.
+// Package exception holds the lasting exceptions of a rule, for single keys and for networks. A
+// rules file attaches them to its rules, and the node applies them.
 package exception
 
 import (
@@ -13,10 +13,10 @@ import (
 
 // Exception changes a rule for a key, or for the keys that are addresses in a network.
 type Exception struct {
-	Key    string // or an address, or a network such as 10.0.0.0/8
+	Key    string // a key, an address, or a network such as 10.0.0.0/8
 	Change bucket.Change
 
-	wider *Exception // applies to the same keys, and yields to this one
+	wider *Exception // the next weaker exception that also covers Key, or nil
 }
 
 // Changes returns all changes for the keys of e, the weakest first. e may be nil.
@@ -27,15 +27,15 @@ func (e *Exception) Changes() []bucket.Change {
 	return append(e.wider.Changes(), e.Change)
 }
 
-// table has the exceptions of one rule. It never changes.
+// table holds the exceptions of one rule. It is immutable.
 type table struct {
 	all       []Exception
 	byKey     map[string]*Exception
 	byNetwork map[netip.Prefix]*Exception
-	lengths   []int // of the networks, in ascending order
+	lengths   []int // the distinct prefix lengths in byNetwork, in ascending order
 }
 
-// Attach gives a rule its exceptions. Nobody else may have the rule yet. Of two exceptions for one
+// Attach gives a rule its exceptions. The rule must not be in use yet. Of two exceptions for one
 // key, the later one is stronger, and a smaller network is stronger than a larger one.
 func Attach(rule *bucket.Rule, all []Exception) {
 	if len(all) == 0 {
@@ -87,7 +87,7 @@ func (t *table) find(key string) *Exception {
 	return nil
 }
 
-// Network reads a key as a network or an address. For any other key the result is invalid.
+// Network parses a key as a network or an address. For any other key the result is invalid.
 func Network(key string) netip.Prefix {
 	const longest = len("ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128")
 	if len(key) > longest {

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// groupTimeout is how long the handlers of one group may keep the processors for themselves. It is
-// longer than the pause under a CPU limit, which is up to 100 ms.
+// maxGroupDuration is how long the handlers of one group may occupy the processors; after a slower
+// group the size is halved. It exceeds the throttling pause under a CPU limit, which is up to 100
+// ms.
 const groupTimeout = 150 * time.Millisecond
 
 // A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
@@ -26,28 +27,29 @@ const groupTimeout = 150 * time.Millisecond
 type Gate struct {
 	Monitor *Monitor
 
-	waited Peak // by callers
-	size   int  // of the next group, or 0 for 1; belongs to release
+	waited Peak // the longest recent wait at the gate
+	size   int  // size of the next group; 0 means 1. Only releaseLoop uses it
 
 	mu          sync.Mutex
-	waiting     list.List // of chan *sync.WaitGroup, on which a caller gets its group
+	waiting     list.List // a chan *sync.WaitGroup per caller, on which it receives its group
 	isReleasing bool
 }
 
 // IsOpen reports whether callers pass without waiting. In a healthy process it costs two atomic
 // loads.
 func (g *Gate) IsOpen() bool {
-	// The run queue is short while the gate holds the backlog, and would be long again without it.
+	// Stay closed while callers wait long: the run queue is then short only because the gate holds
+	// the backlog.
 	hasBacklog := g.waited.Get() >= starvedDelay
 	return !hasBacklog && !g.Monitor.IsStarved()
 }
 
-// Wait waits for the caller's turn. Call it only if the gate isn't open. The error is that of ctx.
+// Wait waits for the caller's turn. Call it only if the gate isn't open. It returns ctx.Err().
 func (g *Gate) Wait(ctx context.Context) error {
 	began, turn := time.Now(), make(chan *sync.WaitGroup, 1)
 	elem, isFirst := g.enqueue(turn)
 	if isFirst {
-		go g.release() // it ends with the last caller
+		go g.release() // exits when no caller waits
 	}
 	select {
 	case group := <-turn:
@@ -70,14 +72,14 @@ func (g *Gate) leave(elem *list.Element, turn chan *sync.WaitGroup) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	select {
-	case group := <-turn: // it was released at the same moment
+	case group := <-turn: // the caller was released just as its context ended
 		group.Done()
 	default:
 		g.waiting.Remove(elem)
 	}
 }
 
-// release runs until nobody waits.
+// releaseLoop releases callers group by group until none waits, and adapts the group size.
 func (g *Gate) release() {
 	for {
 		var group sync.WaitGroup
@@ -86,7 +88,7 @@ func (g *Gate) release() {
 		if n == 0 {
 			return
 		}
-		group.Wait() // until the last caller runs, and so most handlers have ended
+		group.Wait() // once the group's last caller runs, most of its handlers have finished
 		took := time.Since(began)
 		otherWork := g.Monitor.Yield()
 		switch {

@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// Shorter delays than minDelay are the noise of a healthy machine. Longer ones than maxDelay
-	// are cut, so that a long pause is forgotten as soon as a short one.
+	// Delays below minDelay are ignored as the noise of a healthy machine. Delays are capped at
+	// maxDelay, so that a long pause is forgotten as quickly as a short one.
 	minDelay, maxDelay = 10 * time.Millisecond, 3 * time.Second
-	// halfLife bridges the moments of an overload in which the run queue is short, because all
-	// requests wait for another replica.
+	// halfLife is the time in which a Peak decays by half. It is long enough to bridge the moments
+	// of an overload when the run queue is short because all requests wait for another replica.
 	halfLife = 3 * time.Second
 )
 
@@ -25,14 +25,14 @@ type sample struct {
 	time  time.Time
 }
 
-// Add notes a delay.
+// Add records a delay.
 func (p *Peak) Add(delay time.Duration) {
 	if delay >= minDelay && delay > p.Get() {
 		p.highest.Store(&sample{min(delay, maxDelay), time.Now()})
 	}
 }
 
-// Get returns the present value.
+// Get returns the current value.
 func (p *Peak) Get() time.Duration {
 	s := p.highest.Load()
 	if s == nil {

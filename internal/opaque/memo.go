@@ -6,14 +6,15 @@ import "sync/atomic"
 // node.
 const maxMemos = 8
 
-// Memo keeps values that other packages derive from a rule. The values live as long as the rule, so
-// any number of rules needs neither a cache nor a lock. The zero Memo is empty.
+// Memo caches values that other packages derive from a rule. The values live as long as the rule,
+// so any number of rules needs neither a cache nor a lock. The zero Memo is empty.
 type Memo struct{ values atomic.Pointer[[]memoValue] }
 
 type memoValue struct{ owner, value any }
 
-// Remember returns the value that m has for an owner, which is usually a pointer. Without one, it
-// calls derive and keeps the result. It is safe for concurrent use, but may call derive again.
+// Remember returns the value cached in m under the key owner, which is usually a pointer. On a miss
+// it calls derive and caches the result. It is safe for concurrent use, but may call derive more
+// than once for an owner.
 func Remember[V any](m *Memo, owner any, derive func() V) V {
 	var known []memoValue
 	if p := m.values.Load(); p != nil {

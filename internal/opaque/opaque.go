@@ -1,5 +1,5 @@
-// Package opaque has the parts of bucket.Rule and bucket.Receipt that Shoal's own packages need and
-// that users must not depend on.
+// Package opaque holds the parts of bucket.Rule and bucket.Receipt that Shoal's own packages need
+// and that users must not depend on.
 //
 // Each of the two public types embeds a type of this package without exported fields or methods.
 // Embedding also promotes unexported methods, so the functions here can reach the contents, and no
@@ -17,12 +17,12 @@ import (
 // RuleData is the content of a bucket.Rule. It doesn't change after the rule is made. L is
 // bucket.Limit, which this package can't import.
 type RuleData[L any] struct {
-	Compiled   *limit.Rule // for the owner of a key; nil for a concurrency limit and for the zero Rule
+	Compiled   *limit.Rule // what a key's owner evaluates; nil for a concurrency limit or zero Rule
 	NameHash   [2]uint64
 	Limits     []L   // the limits, then the penalties, in the order of Compiled.Parts
 	Memo       *Memo // nil for the zero Rule
-	Exceptions any   // belongs to package exception; usually nil
-	IsOutgoing bool  // belongs to package killswitch
+	Exceptions any   // managed by package exception; usually nil
+	IsOutgoing bool  // the rule limits calls to a provider; see package killswitch
 }
 
 // InRule is embedded in bucket.Rule.
@@ -36,22 +36,22 @@ func Rule[L any](rule interface{ ruleData() *RuleData[L] }) *RuleData[L] { retur
 // ReceiptData is the content of a bucket.Receipt.
 type ReceiptData struct {
 	Account
-	Time     clock.Instant // of the charge
+	Time     clock.Instant // when the charge was made
 	Tokens   int64
 	Degraded bool // the charge was made without the owner
 	Free     bool // the request passed, and nothing was charged
-	IsTurn   bool // the request waits in a queue, and Time is that of its turn
+	IsTurn   bool // the request was queued, and Time is its turn
 	Admitted any  // the *bucket.Rule that was in force for the request, or nil
 	ID       any  // the transport.ID of a degraded request, if another replica was asked
 	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
 }
 
-// Account names the buckets that a receipt is about. It lacks the text of the key, which may be a
+// Account identifies the buckets that a receipt refers to. It omits the key itself, which may be a
 // secret, and which package fmt would print with each Decision.
 type Account struct {
-	Issuer    any       // the limiter
-	Rule      any       // the *bucket.Rule that the caller gave
-	Digest    [2]uint64 // stands for the name of the rule and the key, at the issuer
+	Issuer    any       // the limiter that issued the receipt
+	Rule      any       // the *bucket.Rule that the caller passed
+	Digest    [2]uint64 // the issuer's identifier for the rule name and the key
 	Exception any       // the *exception.Exception for the key, which may be nil
 }
 
@@ -65,7 +65,7 @@ func Receipt(receipt interface{ receiptData() *ReceiptData }) *ReceiptData {
 	return receipt.receiptData()
 }
 
-// Charge returns the recorded charge as the owner of the key needs it.
+// Charge converts the receipt to the form that is sent to the key's owner.
 func (r *ReceiptData) Charge(now clock.Instant) limit.Receipt {
 	if r.Free {
 		return limit.Receipt{}

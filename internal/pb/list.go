@@ -8,7 +8,7 @@ import (
 )
 
 // ReadList decodes a message that is a list, and skips the malformed elements. If the end of an
-// element can't be found, the rest of the list counts as one.
+// element can't be found, the rest of the list counts as one skipped element.
 func ReadList(b []byte, list proto.Message) (skipped unreadable.Items) {
 	if proto.Unmarshal(b, list) == nil {
 		return skipped

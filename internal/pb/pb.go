@@ -1,5 +1,5 @@
-// Package pb has the Go types of transport/shoal.proto, which lists every message between replicas
-// and in snapshots.
+// Package pb contains the generated Go types of transport/shoal.proto, which lists every message
+// between replicas and in snapshots.
 package pb
 
 import "google.golang.org/protobuf/proto"
@@ -10,7 +10,7 @@ import "google.golang.org/protobuf/proto"
 func Append(b []byte, m proto.Message) []byte {
 	b, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(b, m)
 	if err != nil {
-		panic(err) // only a field of type string can fail, so texts of users have the type bytes
+		panic(err) // only invalid UTF-8 in a string field fails, and user text is sent as bytes
 	}
 	return b
 }

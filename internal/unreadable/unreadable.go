@@ -1,6 +1,6 @@
-// Package unreadable counts the items that a reader skips. An item from another replica or from a
-// snapshot, such as a bucket with an unknown time zone, costs only itself: the reader uses all
-// others, and then returns an error of type Items.
+// Package unreadable counts the items that a reader skips. If an item from another replica or from
+// a snapshot is unreadable, such as a bucket with an unknown time zone, the reader still uses all
+// other items, and then returns an error of type Items.
 //
 //	var skipped unreadable.Items
 //	for _, item := range list {
@@ -10,7 +10,7 @@
 //	}
 //	return skipped.Err()
 //
-// The caller tells that error from a failure by Split.
+// The caller uses Split to separate that error from real failures.
 package unreadable
 
 import (
@@ -18,10 +18,10 @@ import (
 	"fmt"
 )
 
-// Items are items that were skipped. The zero value has none.
+// Items is an error that counts skipped items. The zero value means that none were skipped.
 type Items struct {
 	Count int
-	Cause error // of the first
+	Cause error // why the first item was skipped
 }
 
 // One returns the error for a single item.

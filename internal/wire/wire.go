@@ -22,16 +22,16 @@ import (
 
 // Codec writes or reads fields. After an error, all further fields stay as they are.
 type Codec struct {
-	B       []byte // written so far, or left to read
+	B       []byte // the bytes written so far, or left to read
 	Reading bool
-	Version uint8 // of the bytes; see Header
-	Now     int64 // see Time
-	Err     error // the bytes are malformed; then B is empty
+	Version uint8 // the format version; see Header
+	Now     int64 // the base for relative times; see Time
+	Err     error // set if the input is malformed; B is then empty
 }
 
 var errMalformed = errors.New("wire: malformed bytes")
 
-// Check ends the reading with an error unless ok is true. The result is ok.
+// Check marks the input as malformed if ok is false, which stops decoding. It returns ok.
 func (c *Codec) Check(ok bool) bool {
 	if !ok {
 		c.B, c.Err = nil, errMalformed
@@ -39,17 +39,17 @@ func (c *Codec) Check(ok bool) bool {
 	return ok
 }
 
-// The versions of packed data that this release reads, and the one that it writes. Nobody tells the
-// writer of a snapshot who will read it. So one release learns to read a new version, and only the
-// next release writes it.
+// The versions of packed data that this release reads, and the one that it writes. The writer of a
+// snapshot can't know which release will read it. So one release learns to read a new version, and
+// only the next release writes it.
 const (
 	oldestVersion  = 1
 	latestVersion  = 1
 	WrittenVersion = 1
 )
 
-// Header is the version with which all packed data begins. It sets c.Version, so that a field of a
-// later version can be coded under a condition.
+// Header writes or reads the version with which all packed data begins. It sets c.Version, so that
+// callers can make newer fields depend on the version.
 func Header(c *Codec) {
 	c.Version = WrittenVersion
 	Number(c, &c.Version)
@@ -58,7 +58,7 @@ func Header(c *Codec) {
 	}
 }
 
-// Number is an unsigned varint: 1 byte up to 127, and 10 bytes for a negative number.
+// Number writes or reads an unsigned varint: 1 byte up to 127, and 10 bytes for a negative number.
 func Number[T ~int | ~int64 | ~uint8 | ~uint32 | ~uint64](c *Codec, n *T) {
 	if !c.Reading {
 		c.B = binary.AppendUvarint(c.B, uint64(*n))
@@ -67,8 +67,8 @@ func Number[T ~int | ~int64 | ~uint8 | ~uint32 | ~uint64](c *Codec, n *T) {
 	}
 }
 
-// Fixed is a number of 8 bytes in big-endian order. For a hash, Fixed is shorter and faster than
-// Number.
+// Fixed writes or reads a number of 8 bytes in big-endian order. For a hash, Fixed is shorter and
+// faster than Number.
 func Fixed[T ~int64 | ~uint64](c *Codec, n *T) {
 	if !c.Reading {
 		c.B = binary.BigEndian.AppendUint64(c.B, uint64(*n))
@@ -77,8 +77,8 @@ func Fixed[T ~int64 | ~uint64](c *Codec, n *T) {
 	}
 }
 
-// Time is a time as the duration from Codec.Now on, because each replica has its own clock. The
-// time on the way makes the time later, up to math.MaxInt64.
+// Time writes or reads a time as an offset from Codec.Now, because each replica has its own clock.
+// The decoded time is thus later by the transit time. It saturates at math.MaxInt64.
 func Time(c *Codec, t *int64) {
 	duration := *t - c.Now
 	Fixed(c, &duration)
@@ -87,7 +87,7 @@ func Time(c *Codec, t *int64) {
 	}
 }
 
-// Flag is one byte.
+// Flag writes or reads a bool as one byte.
 func Flag(c *Codec, set *bool) {
 	n := 0
 	if *set {
@@ -99,7 +99,7 @@ func Flag(c *Codec, set *bool) {
 	}
 }
 
-// Bytes is a length and the bytes. A slice is read without a copy, as a part of Codec.B.
+// Bytes writes or reads a length-prefixed string or slice. A decoded slice aliases Codec.B.
 func Bytes[T string | []byte](c *Codec, data *T) {
 	length := len(*data)
 	Number(c, &length)
@@ -110,8 +110,8 @@ func Bytes[T string | []byte](c *Codec, data *T) {
 	}
 }
 
-// List is a length and the elements. A list grows with each element, so a wrong length costs no
-// memory.
+// List writes or reads a length-prefixed list. Decoding appends one element at a time, so a corrupt
+// length can't cause a large allocation.
 func List[S ~[]E, E any](c *Codec, list *S, element func(*E)) {
 	length := len(*list)
 	Number(c, &length)

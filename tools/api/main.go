@@ -47,7 +47,7 @@ func main() {
 	fmt.Println(strings.Join(lines, "\n"))
 }
 
-// describe returns the lines of a package.
+// describe returns the lines of api.txt for a package.
 func describe(p *types.Package) (lines []string) {
 	qualifier := func(other *types.Package) string {
 		if other == p {

@@ -5,8 +5,8 @@
 // On the main branch the modules find each other by replace directives, which "go get" ignores and
 // "go install" rejects. So the command makes one more commit, on no branch, in which the modules
 // require each other in the new version. It serves that commit from a module proxy in a temporary
-// directory, and builds a program with each module. The directory dist gets the checksums of the
-// modules and their lists of dependencies (SBOM).
+// directory, and builds a program with each module. It writes the modules' checksums and dependency
+// lists (SBOMs) to the directory dist.
 //
 // The command creates no tag and pushes nothing; it prints the git commands for that. See
 // docs/internals/releasing.md.
@@ -96,7 +96,7 @@ type release struct {
 	version   string
 	top       string   // the user's repository
 	work      string   // a temporary directory
-	clone     string   // of top, in work
+	clone     string   // a clone of repoDir inside tempDir
 	libraries []string // the root module, and all modules in contrib
 	env       []string // lets the go command find the new version, and keeps it out of the user's module cache
 }
@@ -195,7 +195,7 @@ func (r *release) printCommands() error {
 	return nil
 }
 
-// output runs a command with more environment variables, and returns its standard output.
+// output runs a command with additional environment variables, and returns its standard output.
 func output(dir string, env []string, name string, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.Command(name, args...)

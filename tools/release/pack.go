@@ -15,7 +15,7 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-// packLibraries makes the commit of the release, and puts the libraries into the proxy.
+// packLibraries creates the release commit, and puts the libraries into the proxy.
 func (r *release) packLibraries() error {
 	// The demo and the tests aren't published. But they too must require the new version, or the go
 	// command would refuse their go.mod as out of date.

@@ -1,17 +1,17 @@
-// Replay is go test with a runtime in which each test in simulated time takes the same course in
-// every run. Run it in the root of the repository:
+// Replay runs go test with a patched runtime that makes tests in simulated time deterministic. Run
+// it in the root of the repository:
 //
 //	go run tools/replay/main.go ./test/sim -v -run Random -first 7
 //	go run tools/replay/main.go ./test/sim -v -run SeedsReplay -seeds 50   tests this tool
 //
-// Each value of the environment variable REPLAY_ORDER gives another order of the goroutines. A
-// course also depends on the code, the release of Go and the architecture, so a fix still needs a
-// story. The tests run on one core, and goroutines switch only where they wait, so replay finds no
-// data race.
+// Each value of the environment variable REPLAY_ORDER gives a different goroutine schedule. The
+// schedule also depends on the code, the release of Go and the architecture, so a fix still needs
+// its own regression test. The tests run on one core, and goroutines switch only where they wait,
+// so replay finds no data race.
 //
-// The changes of the runtime go into an overlay, so no file changes, but the first run builds all
-// packages again. The go command allows no overlay for a toolchain that it has downloaded itself.
-// The edits fit Go 1.26. If one doesn't fit another release, the tool names it.
+// The runtime patches go into an overlay, so no file changes, but the first run builds all packages
+// again. The go command allows no overlay for a toolchain that it has downloaded itself. The edits
+// fit Go 1.26. If one doesn't fit another release, the tool names it.
 package main
 
 import (
@@ -45,7 +45,7 @@ var edits = []edit{
 	{"runtime/proc.go", "if preempted && sched.gcwaiting.Load() {", "if !preempted && replayPut(gp, true) {} else §"},
 	{"runtime/proc.go", "// Poll network.\n", "if gp := replayNext(); gp != nil { return gp, false, false } §"},
 	{"runtime/proc.go", "\t}\n\tgoschedImpl(gp, false)", "\t}\n\tgoschedImpl(gp, true)"}, // a large allocation yields
-	{"runtime/select.go", "\tblockTimerChan(c)", ""},                                     // in the order of the addresses
+	{"runtime/select.go", "\tblockTimerChan(c)", ""},                                     // this call runs in address order, which varies
 	{"runtime/select.go", "// wait for someone to wake us up", "for _, i := range pollorder { if c := scases[i].c; c.timer != nil { blockTimerChan(c) } }"},
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "uint32(replayRand()) % uint32(norder+1)"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replayRand())"},
@@ -57,8 +57,8 @@ var edits = []edit{
 	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
 	{"crypto/internal/sysrand/rand.go", "import (", `§ "math/rand/v2"`},
 	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", "§ for i := range b { b[i] = byte(rand.Uint32()) }; return"},
-	// The order of maps. They draw no number, so a map that is made only in the first run changes
-	// nothing.
+	// The iteration order of maps. Maps consume no random numbers, so a map that is created only in
+	// the first run changes nothing.
 	{"runtime/rand.go", "func rand() uint64 {", "§ if getg().bubble != nil { return replayMix(^replay.draws) }"},
 	{"runtime/alg.go", "bootstrapRand()", "replayMix(uint64(i+1))"},
 	{"internal/runtime/maps/*.go", "typ.Hasher(", "replayHash(typ, "},

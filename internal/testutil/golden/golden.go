@@ -21,8 +21,8 @@ const Dir = "testdata/golden"
 
 var add = flag.Bool("golden.add", false, "write the golden files that are missing")
 
-// Path returns the path of a golden file or directory. If it is missing, Path ends the test, or
-// calls create under the flag -golden.add.
+// Path returns the path of a golden file or directory. If it is missing, Path fails the test, or
+// calls create if the flag -golden.add is set.
 func Path(t testing.TB, name string, create func(path string) error) string {
 	t.Helper()
 	path := filepath.Join(Dir, name)

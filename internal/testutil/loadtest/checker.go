@@ -16,8 +16,8 @@ type Bound struct {
 	Burst int64
 }
 
-// BoundOf returns the lowest Bound that a limit never exceeds. Around the end of a window twice
-// the Count can pass. BoundOf returns an error if the limit is no rate, or if its windows have
+// BoundOf returns the lowest Bound that a limit never exceeds. Around the end of a window twice the
+// Count can pass. BoundOf returns an error if the limit is not a rate limit, or if its windows have
 // different lengths.
 func BoundOf(l bucket.Limit) (Bound, error) {
 	b := Bound{l.Count, l.Per, l.Capacity()}
@@ -44,8 +44,8 @@ type Checker struct {
 	bounds []Bound
 
 	mu        sync.Mutex
-	intervals [][]interval // by key and bound
-	over      []int64      // by key
+	intervals [][]interval // indexed by key, then by bound
+	over      []int64      // requests over a limit, indexed by key
 	total     int64
 }
 
@@ -58,7 +58,7 @@ func NewChecker(bounds []Bound, keys int) *Checker {
 	return c
 }
 
-// Admit notes an admitted request of a key, with the times of the request and of the answer in
+// Admit records an admitted request of a key, with the times of the request and of the answer in
 // nanoseconds. Admit returns true if the request is over a limit.
 func (c *Checker) Admit(key int, asked, answered int64) (over bool) {
 	c.mu.Lock()
@@ -89,10 +89,10 @@ func (c *Checker) OverOf(key int) int64 {
 	return c.over[key]
 }
 
-// interval is the interval with the most admissions, compared with the bound. It begins with an
-// admission. The algorithm is the generic cell rate algorithm (ITU-T I.371 Annex A).
+// interval tracks the time interval whose admissions come closest to exceeding a bound. It begins
+// with an admission. The algorithm is the generic cell rate algorithm (ITU-T I.371 Annex A).
 type interval struct {
-	begin    int64 // when the first request was asked
+	begin    int64 // when the first request was sent
 	admitted int64 // requests since begin
 	end      int64 // when the last request was answered
 }
@@ -106,7 +106,7 @@ func (i *interval) admit(b Bound, asked, answered int64) (over bool) {
 		next.begin, next.admitted = asked, 1
 	case asked >= i.begin:
 		next.admitted++
-	case !b.allows(i.begin-asked, 1): // the longer interval has more admissions than the bound adds
+	case !b.allows(i.begin-asked, 1): // starting earlier adds an admission, but less than one token
 		next.begin = asked
 		next.admitted++
 	}

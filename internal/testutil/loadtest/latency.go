@@ -12,7 +12,7 @@ import (
 // exact to 1/32.
 const slotsPerPower = 32
 
-// Latency is a histogram of times, from a nanosecond to hours. The zero value is empty. A
+// Latency is a histogram of durations, from a nanosecond to hours. The zero value is empty. A
 // Latency is safe for concurrent use.
 type Latency struct {
 	counts [64 * slotsPerPower]atomic.Int64
@@ -20,7 +20,7 @@ type Latency struct {
 	max    atomic.Int64
 }
 
-// Add counts a time.
+// Add records a sample.
 func (l *Latency) Add(d time.Duration) {
 	ns := max(int64(d), 0)
 	l.counts[slotOf(uint64(ns))].Add(1)
@@ -37,10 +37,10 @@ func (l *Latency) raiseMax(ns int64) {
 	}
 }
 
-// Count returns the number of times.
+// Count returns the number of samples.
 func (l *Latency) Count() int64 { return l.total.Load() }
 
-// Merge adds all times of another histogram.
+// Merge adds all samples of another histogram.
 func (l *Latency) Merge(other *Latency) {
 	for i := range l.counts {
 		n := other.counts[i].Load()
@@ -93,8 +93,8 @@ func upperEnd(slot int) uint64 {
 	return (uint64(slot%slotsPerPower+slotsPerPower)+1)<<shift - 1
 }
 
-// Quantile returns the time that permille of 1000 calls did not exceed, or 0 if there were no
-// calls. Quantile(1000) is the longest time.
+// Quantile returns the given quantile, in thousandths, or 0 if there are no samples. Quantile(500)
+// is the median, and Quantile(1000) the maximum.
 func (l *Latency) Quantile(permille int64) time.Duration {
 	rank := (l.total.Load()*permille + 999) / 1000
 	sum := int64(0)

@@ -8,7 +8,7 @@ import (
 
 // Zipf draws keys at random. Key k, counted from 0, has a weight of 1/(k+1)^skew. A Zipf is safe
 // for concurrent use.
-type Zipf struct{ sums []float64 } // by key: the share of all keys up to this key
+type Zipf struct{ sums []float64 } // cumulative probabilities, indexed by key
 
 // NewZipf returns a Zipf for the keys from 0 to keys-1.
 func NewZipf(keys int, skew float64) *Zipf {

@@ -1,4 +1,4 @@
-// Package operator makes overrides for tests.
+// Package operator creates overrides for tests.
 package operator
 
 import (

@@ -1,8 +1,8 @@
-// Package promise has the bounds that Shoal promises in each situation. The simulator, the tests of
-// real processes and the demo's dashboard take their bounds from here, and a test compares
+// Package promise defines the bounds that Shoal promises in each situation. The simulator, the
+// tests of real processes and the demo's dashboard take their bounds from here, and a test compares
 // docs/internals/bounds.md with [Markdown].
 //
-// The yardstick is a single replica with the same rule. All bounds are tokens of one key:
+// The reference is a single replica with the same rule. All bounds are tokens of one key:
 //
 //   - over: admitted although the single replica would deny them,
 //   - early: denied although the single replica would admit them,
@@ -19,35 +19,37 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Unbounded is the bound of a cell that promises no number. Use [Sum] to add bounds.
+// Unbounded means that no numeric bound is promised. Use [Sum] to add bounds.
 const Unbounded = math.MaxInt64
 
-// The times that the checks allow.
+// The delays and timeouts that the checks allow for.
 const (
 	// CopyDelay is the usual time until the standby has a change.
 	CopyDelay = 100 * time.Millisecond
-	// MaxTakeoverDelay is the longest time from a crash until the partitions have an owner again. See
-	// [Takeover].
+	// MaxTakeoverDelay is the longest time from a crash until the partitions have an owner again.
+	// See [Takeover].
 	MaxTakeoverDelay = 3 * time.Second
 	// MaxSaveDelay is the time within which a change is in a snapshot.
 	MaxSaveDelay = 5 * time.Second
 	// DenialTTL is the longest time for which a replica repeats a denial of the owner.
 	DenialTTL = 500 * time.Millisecond
-	// SplitTimeout is the silence from which the others may go on without a replica, as in a split.
+	// SplitTimeout is how long a replica can be silent before the others may continue without it,
+	// as in a split.
 	SplitTimeout = 700 * time.Millisecond
-	// CloseTimeout is the longest time of Close. Snapshots may take FinalSaveTimeout more.
+	// CloseTimeout is the longest that Close takes. Snapshots may take FinalSaveTimeout more.
 	CloseTimeout, FinalSaveTimeout = 11 * time.Second, 10 * time.Second
 	// SlowCloseGracePeriod is how much longer Close waits for a slow member.
 	SlowCloseGracePeriod = 10 * time.Second
 )
 
-// Takeover returns the longest time of a takeover with a RequestTimeout, if so many of all replicas
-// survive. Replicas with AskOnly count only as workers. If too few survive, no time is promised.
+// Takeover returns the longest that a takeover takes with the given RequestTimeout, if survivors
+// out of all replicas survive. Replicas with AskOnly are counted only in workers. If fewer than two
+// thirds survive, no time is promised.
 func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Duration, isPromised bool) {
 	const usualTimeout = 250 * time.Millisecond
 	took := MaxTakeoverDelay
 	if all+workers > 20 {
-		took += time.Second // memberlist suspects a node for longer, with the logarithm of their number
+		took += time.Second // memberlist's suspicion timeout grows with the log of the cluster size
 	}
 	return took / usualTimeout * max(timeout, usualTimeout), 3*survivors >= 2*all
 }
@@ -55,10 +57,10 @@ func Takeover(timeout time.Duration, survivors, all, workers int) (_ time.Durati
 // MaxDebt is the largest debt that a report leaves, in bursts.
 const MaxDebt = 3
 
-// Situation is a row of the table.
+// Situation identifies a row of the table of bounds.
 type Situation uint8
 
-// The situations, in the order of the table. The String method has the whole text of each.
+// The situations, in the order of the table. String returns the full description of each.
 const (
 	Healthy Situation = iota
 	MembersChange
@@ -72,12 +74,13 @@ const (
 
 // Facts describe one key during one situation. A row reads only the fields that it needs.
 type Facts struct {
-	Limit    bucket.Limit  // b and r
-	Lasted   time.Duration // t
-	Replicas int           // N
+	Limit    bucket.Limit  // gives the burst b and the rate r in the table's formulas
+	Lasted   time.Duration // the duration of the situation, t
+	Replicas int           // the number of replicas, N
 
-	// Slack is S. Starts is the number of replicas that started or ended, Vanished the number that
-	// crashed. A replica that ends leaves its allowance to the others, even if it has spent it.
+	// Slack is the rule's slack, S. Starts is the number of replicas that started or ended,
+	// Vanished the number that crashed. A replica that ends leaves its allowance to the others,
+	// even if it has spent it.
 	Slack            int64
 	Starts, Vanished int
 
@@ -104,7 +107,7 @@ func (s Situation) Early(f Facts) int64 { return table[s].early.bound(f) }
 // Forgotten returns how many charged tokens may be gone for good.
 func (s Situation) Forgotten(f Facts) int64 { return table[s].forgotten.bound(f) }
 
-// String returns the first cell of the row.
+// String returns the description of the situation.
 func (s Situation) String() string { return table[s].situation }
 
 // Sum adds bounds. The sum is Unbounded if one of them is.
@@ -119,10 +122,10 @@ func Sum(bounds ...int64) int64 {
 	return sum
 }
 
-// burst is b.
+// burst returns the limit's capacity, b in the table's formulas.
 func (f Facts) burst() int64 { return f.Limit.Capacity() }
 
-// refill is r·t, rounded up.
+// refill returns the tokens that come back during the situation: r·t, rounded up.
 func (f Facts) refill() int64 {
 	return int64(math.Ceil(float64(f.Limit.Count) * float64(f.Lasted) / float64(f.Limit.Per)))
 }

@@ -56,13 +56,13 @@ var table = [...]row{
 	Split: {
 		situation: "a network split into k sides",
 		over:      cell{"≤ (k − 1) · (b + r·t)", otherSides},
-		early:     cell{"only by the failure policy", zero}, // the bound of the owners
+		early:     cell{"only by the failure policy", zero}, // zero applies to the owners' decisions
 		forgotten: cell{"the smaller of the counts", smallerCount},
 	},
 	FullMemory: {
 		situation: "memory is full",
 		over:      cell{"0 for a key with a bucket of its own", zero},
-		early:     cell{"only new keys of the rules that filled it", zero}, // the bound of every other key
+		early:     cell{"only new keys of the rules that filled it", zero}, // zero applies to all other keys
 		forgotten: cell{"none while owner and standby have room", zero},
 	},
 }
