@@ -29,7 +29,7 @@ func TestChangeKeepsWhatItDoesNotMention(t *testing.T) {
 		{"2 concurrent", "3 concurrent", "3 concurrent"},
 	} {
 		if got, err := apply(x.rule, x.change); err != nil || got.String() != bucket.MustRule("api@gold", x.want).String() {
-			t.Errorf("%s with %s: %v, %v", x.rule, x.change, got, err)
+			t.Errorf("apply(%q, %q) = %v, %v; want %q", x.rule, x.change, got, err, x.want)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestChangesThatDoNotFit(t *testing.T) {
 		{"5/hour", "", "part 1"},
 	} {
 		if got, err := apply(x.rule, x.change); err == nil || !strings.Contains(err.Error(), x.says) {
-			t.Errorf("%s with %s: %v, %v", x.rule, x.change, got, err)
+			t.Errorf("apply(%q, %q) = %v, %v; want an error containing %q", x.rule, x.change, got, err, x.says)
 		}
 	}
 }
@@ -59,11 +59,11 @@ func TestChangesThatDoNotFit(t *testing.T) {
 func TestPlans(t *testing.T) {
 	var gold bucket.Rule
 	if err := gold.Set("api@gold: 5/hour"); err != nil || gold.Name() != "api" || gold.Plan() != "gold" || !strings.HasPrefix(gold.String(), "api@gold: ") {
-		t.Errorf("%v, %v", &gold, err)
+		t.Errorf("Set(api@gold) gives %v, %v; want name api and plan gold", &gold, err)
 	}
 	for _, name := range []string{"@gold", "api@", "api@gold@2026"} {
 		if _, err := bucket.ParseRule(name, "5/hour"); err == nil {
-			t.Errorf("%q is a name", name)
+			t.Errorf("ParseRule(name %q) succeeded, want an error", name)
 		}
 	}
 }

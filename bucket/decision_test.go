@@ -14,7 +14,7 @@ func TestReceipt(t *testing.T) {
 	var d bucket.Decision
 	*opaque.Receipt(&d.Receipt) = opaque.ReceiptData{Time: 100, Tokens: 5}
 	if charge := opaque.Receipt(&d.Receipt).Charge(120); d.Receipt.Tokens() != 5 || charge != (limit.Receipt{Tokens: 5, Age: 20}) {
-		t.Errorf("got %+v", charge)
+		t.Errorf("Charge(120) = %+v, Tokens() = %d; want 5 tokens with age 20", charge, d.Receipt.Tokens())
 	}
 	if charge := opaque.Receipt(&d.Receipt).Charge(90); charge.Age != 0 {
 		t.Errorf("a charge in the future has the age %d", charge.Age)
@@ -32,15 +32,15 @@ func TestWordsAsJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := json.Marshal(got); err != nil || string(again) != text || got.Modes[1] != bucket.Shadow || got.Policies[2] != bucket.Deny {
-		t.Errorf("%+v became %s, %v", got, again, err)
+		t.Errorf("Marshal(%+v) = %s, %v; want %s", got, again, err, text)
 	}
 	for _, unknown := range []any{bucket.Mode(9), bucket.FailurePolicy(9)} {
 		if text, err := json.Marshal(unknown); err == nil {
-			t.Errorf("%s", text)
+			t.Errorf("Marshal(%v) = %s, want an error", unknown, text)
 		}
 	}
 	if a := bucket.Algorithm(200).String(); a != "algorithm 200" {
-		t.Error(a)
+		t.Errorf("Algorithm(200).String() = %q, want %q", a, "algorithm 200")
 	}
 }
 

@@ -68,7 +68,7 @@ func TestParseLimitsReadsHowToCount(t *testing.T) {
 	} {
 		limits, err := bucket.ParseLimits(text + " ; 1/day")
 		if err != nil || len(limits) != 2 || limits[0] != want {
-			t.Errorf("%q: got %+v, %v", text, limits, err)
+			t.Errorf("ParseLimits(%q and a second limit) = %+v, %v; want 2 limits, the first %+v", text, limits, err, want)
 		}
 	}
 }
@@ -111,14 +111,14 @@ func TestParseLimitsErrors(t *testing.T) {
 		limits, err := bucket.ParseLimits(c.text)
 		parseErr, ok := errors.AsType[*bucket.ParseError](err)
 		if !ok || limits != nil {
-			t.Errorf("ParseLimits(%q) = %v, %v", c.text, limits, err)
+			t.Errorf("ParseLimits(%q) = %v, %v; want a ParseError", c.text, limits, err)
 			continue
 		}
 		if parseErr.Text != c.text || parseErr.Offset != c.offset || !strings.Contains(parseErr.Problem, c.problem) {
 			t.Errorf("ParseLimits(%q) says %+v, want %q at %d", c.text, parseErr, c.problem, c.offset)
 		}
 		if text := err.Error(); !strings.HasPrefix(text, "bucket: rate string ") || len(text) > 400 {
-			t.Errorf("ParseLimits(%q): %v", c.text, err)
+			t.Errorf("ParseLimits(%q) error = %v, want the usual prefix and at most 400 bytes", c.text, err)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func TestParseErrorsAreShort(t *testing.T) {
 		strings.Repeat("é", 200):      `bucket: rate string "` + strings.Repeat("é", 50) + `…": at offset 0: expected a count, as in 10/minute, not "` + strings.Repeat("é", 32) + `…"`,
 	} {
 		if _, err := bucket.ParseLimits(text); err == nil || err.Error() != want {
-			t.Errorf("got  %v\nwant %v", err, want)
+			t.Errorf("ParseLimits(%.40q) error:\n got %v\nwant %v", text, err, want)
 		}
 	}
 }
@@ -163,7 +163,8 @@ func parseAsPython(s string) (limits []bucket.Limit, ok bool) {
 		if period.Sign() == 0 {
 			period.SetInt64(1)
 		}
-		if period.Mul(period, big.NewInt(int64(unit))); unit == 0 || !count.IsInt64() || !period.IsInt64() {
+		period.Mul(period, big.NewInt(int64(unit)))
+		if unit == 0 || !count.IsInt64() || !period.IsInt64() {
 			return nil, false
 		}
 		limits = append(limits, per(count.Int64(), time.Duration(period.Int64())))
@@ -185,18 +186,18 @@ func FuzzParseLimits(f *testing.F) {
 		got, err := bucket.ParseLimits(s)
 		want, ok := parseAsPython(s)
 		if ok && !slices.Equal(got, want) || !ok && err == nil && !moreThanFlask.MatchString(s) {
-			t.Fatalf("%q: got %v, %v, want %v", s, got, err, want)
+			t.Fatalf("ParseLimits(%q) = %v, %v; want %v, as in Flask-Limiter", s, got, err, want)
 		}
 		if err != nil {
 			if parseErr, ok := errors.AsType[*bucket.ParseError](err); !ok || parseErr.Text != s || parseErr.Offset < 0 || parseErr.Offset > len(s) {
-				t.Fatalf("%q: %+v", s, parseErr)
+				t.Fatalf("ParseLimits(%q) error = %+v, want a ParseError with this text and an offset within it", s, parseErr)
 			}
 			return
 		}
 		for _, l := range got {
 			again, err := bucket.ParseLimits(l.String())
 			if err != nil || len(again) != 1 || again[0].String() != l.String() || again[0].Capacity() != l.Capacity() {
-				t.Fatalf("%q has %q, which reads %v, %v", s, l, again, err)
+				t.Fatalf("input %q: ParseLimits(%q) = %v, %v; want the same limit again", s, l, again, err)
 			}
 		}
 	})

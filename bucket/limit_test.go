@@ -36,23 +36,23 @@ func TestLimitsAreValidOrExplained(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := drawAnyLimit(t)
 		if limit.Count == 0 {
-			limit.Calendar, limit.FirstDay, limit.Zone = false, 0, "" // nobody looks at the calendar of such a limit
+			limit.Calendar, limit.FirstDay, limit.Zone = false, 0, "" // such a limit ignores its calendar
 		}
 		rule, err := bucket.NewRule("r", []bucket.Limit{limit})
 		text, textErr := json.Marshal(limit)
 		if err != nil {
 			if !strings.HasPrefix(err.Error(), `bucket: rule "r": limit 1: `) || strings.Contains(err.Error(), "limit: ") || textErr == nil {
-				t.Fatalf("%+v: %v; as text: %s, %v", limit, err, text, textErr)
+				t.Fatalf("NewRule(%+v) error = %v, Marshal = %s, %v; want a user-facing error about limit 1, and Marshal to fail", limit, err, text, textErr)
 			}
 			return
 		}
 		var again bucket.Limit
 		if err := json.Unmarshal(text, &again); err != nil {
-			t.Fatalf("%+v became %s, %v", limit, text, err)
+			t.Fatalf("%+v: Unmarshal(%s) = %v, want nil", limit, text, err)
 		}
 		same, err := bucket.NewRule("r", []bucket.Limit{again})
 		if err != nil || same.String() != rule.String() || again.Capacity() != limit.Capacity() {
-			t.Fatalf("%+v became %s, and that %+v, %v", limit, text, again, err)
+			t.Fatalf("JSON round trip of %+v through %s = %+v, %v; want an equivalent limit", limit, text, again, err)
 		}
 		if compiled := opaque.Rule(rule).Compiled; compiled != nil && compiled.Encoded != opaque.Rule(same).Compiled.Encoded {
 			t.Fatalf("%+v and %+v decide differently", limit, again)
@@ -83,7 +83,7 @@ func TestLimitText(t *testing.T) {
 		{bucket.Limit{Name: "login", Count: 10, Per: time.Minute}, "login"},
 	} {
 		if got := c.limit.String(); got != c.want {
-			t.Errorf("%#v: got %q, want %q", c.limit, got, c.want)
+			t.Errorf("%#v.String() = %q, want %q", c.limit, got, c.want)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func TestTextThatIsNoSingleLimit(t *testing.T) {
 	for _, text := range []string{"", "1/second; 2/minute", "nonsense"} {
 		l := per(7, time.Hour)
 		if err := l.UnmarshalText([]byte(text)); err == nil || l != per(7, time.Hour) {
-			t.Errorf("%q is %+v, %v", text, l, err)
+			t.Errorf("UnmarshalText(%q) gives %+v, %v; want an error and an unchanged limit", text, l, err)
 		}
 	}
 }
@@ -111,11 +111,11 @@ func TestFlags(t *testing.T) {
 	flags.PrintDefaults() // calls String of the zero values
 	err := flags.Parse([]string{"-limit", "5/hour sliding", "-rule", "login: 5/second; mode off", "-mode", "shadow", "-policy", "Local  share"})
 	if err != nil || limit.String() != "5 per 1 hour sliding" || rule.Name() != "login" || rule.Mode() != bucket.Off || mode != bucket.Shadow || policy != bucket.LocalShare {
-		t.Errorf("%v, %v, %v, %v, %v", limit, &rule, mode, policy, err)
+		t.Errorf("Parse() gives limit %v, rule %v, mode %v, policy %v, error %v; want the values of the flags", limit, &rule, mode, policy, err)
 	}
 	for _, args := range [][]string{{"-limit", "soon"}, {"-rule", "login: soon"}, {"-mode", "on"}, {"-policy", "maybe"}} {
 		if err := flags.Parse(args); err == nil {
-			t.Errorf("%v: no error", args)
+			t.Errorf("Parse(%q) succeeded, want an error", args)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func TestCapacity(t *testing.T) {
 		"10/hour; 5/second; 7/minute": 5, "5/hour; 0/day": 0, "5/hour; penalty 1/day": 5, "2 concurrent": 2,
 	} {
 		if got := bucket.MustRule("r", text).Capacity(); got != want {
-			t.Errorf("%s: got %d, want %d", text, got, want)
+			t.Errorf("MustRule(%q).Capacity() = %d, want %d", text, got, want)
 		}
 	}
 }

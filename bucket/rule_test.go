@@ -59,15 +59,15 @@ func TestNewRuleErrors(t *testing.T) {
 			}
 			r, err := bucket.NewRule(c.rule, c.limits, opts...)
 			if (err == nil) != (c.problems == nil) || (err == nil) != (r != nil) {
-				t.Fatalf("got %v, %v", r, err)
+				t.Fatalf("NewRule() = %v, %v; want the problems %q", r, err, c.problems)
 			}
 			for _, problem := range c.problems {
 				if !strings.Contains(err.Error(), problem) {
-					t.Errorf("%v\ndoesn't say %q", err, problem)
+					t.Errorf("NewRule() error = %v\nwant it to contain %q", err, problem)
 				}
 			}
 			if err != nil && !strings.HasPrefix(err.Error(), "bucket: rule ") {
-				t.Errorf("without the package's name: %v", err)
+				t.Errorf("NewRule() error = %v, want the prefix \"bucket: rule \"", err)
 			}
 		})
 	}
@@ -84,10 +84,10 @@ func TestRuleKeepsItsSettings(t *testing.T) {
 	limits[0].Count = 1     // the slice belongs to the caller
 	r.Limits()[1].Name = "" // a copy
 	if r.Name() != "login" || r.FailurePolicy() != bucket.Deny || !slices.Equal(r.Limits(), original) || !slices.Equal(r.Penalties(), []bucket.Limit{penalty}) {
-		t.Errorf("got %q, %v, %+v, %+v", r.Name(), r.FailurePolicy(), r.Limits(), r.Penalties())
+		t.Errorf("the rule has name %q, policy %v, limits %+v, penalties %+v; want login, deny, %+v, %+v", r.Name(), r.FailurePolicy(), r.Limits(), r.Penalties(), original, penalty)
 	}
 	if p := bucket.MustRule("r", "1/day").FailurePolicy(); p != bucket.LocalShare {
-		t.Errorf("the default policy is %v", p)
+		t.Errorf("default FailurePolicy() = %v, want LocalShare", p)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestMustRulePanics(t *testing.T) {
 		func() {
 			defer func() {
 				if err, _ := recover().(error); err == nil || !strings.Contains(err.Error(), c.says) {
-					t.Errorf("%+v: panics with %v", c, err)
+					t.Errorf("%+v: panic value = %v, want an error containing %q", c, err, c.says)
 				}
 			}()
 			bucket.MustRule(c.name, c.limits)
@@ -109,7 +109,7 @@ func TestMustRulePanics(t *testing.T) {
 	}
 }
 
-// A limit keeps its identity when its count, its place or its neighbours change. With a name it
+// A limit keeps its identity when its count, its position or its neighbours change. With a name it
 // keeps it in every case.
 func TestIdentities(t *testing.T) {
 	identities := func(text string) (ids []uint64) {
@@ -127,7 +127,7 @@ func TestIdentities(t *testing.T) {
 	} {
 		for i, id := range identities(text) {
 			if id != base[indexes[i]] {
-				t.Errorf("%s: limit %d is another one", text, i+1)
+				t.Errorf("%s: ID of limit %d = %#x, want %#x", text, i+1, id, base[indexes[i]])
 			}
 		}
 	}
@@ -156,11 +156,11 @@ func TestIdentities(t *testing.T) {
 func TestConcurrentRules(t *testing.T) {
 	rule := bucket.MustRule("uploads", "slots = 2 concurrent; policy deny; mode shadow")
 	if limit, ok := rule.Concurrent(); limit != 2 || !ok || opaque.Rule(rule).Compiled != nil || rule.String() != "uploads: slots = 2 concurrent; policy deny; mode shadow" {
-		t.Errorf("%v: %d, %v, %v", rule, limit, ok, opaque.Rule(rule).Compiled)
+		t.Errorf("%v: Concurrent() = %d, %v, Compiled = %v; want 2, true, nil and an unchanged text", rule, limit, ok, opaque.Rule(rule).Compiled)
 	}
 	for _, rule := range []*bucket.Rule{bucket.MustRule("r", "9 /day; 5/second"), {}} {
 		if limit, ok := rule.Concurrent(); limit != 0 || ok {
-			t.Errorf("%v: %d, %v", rule, limit, ok)
+			t.Errorf("%v: Concurrent() = %d, %v; want 0, false", rule, limit, ok)
 		}
 	}
 }
@@ -181,7 +181,7 @@ func TestLowPriority(t *testing.T) {
 		}
 	}
 	if opaque.Rule(rule).Compiled.Parts[0].Kept != 0 || low.Name() != rule.Name() || low.String() != rule.String()+"; low priority 25%" {
-		t.Errorf("%v became %v", rule, low)
+		t.Errorf("%v: LowPriority(25) = %v, want the same rule with low priority 25%%, and the original unchanged", rule, low)
 	}
 	for _, x := range []struct {
 		text    string

@@ -24,7 +24,7 @@ func TestRuleText(t *testing.T) {
 	} {
 		var r bucket.Rule
 		if err := r.Set(text); err != nil || r.String() != want {
-			t.Errorf("%q is %q, %v; want %q", text, r.String(), err, want)
+			t.Errorf("Set(%q) gives %q, %v; want %q", text, r.String(), err, want)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestRuleTextErrors(t *testing.T) {
 	} {
 		var r bucket.Rule
 		if err := r.UnmarshalText([]byte(text)); err == nil || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "bucket: rule ") || r.Name() != "" {
-			t.Errorf("%q is %v, %v; want %q", text, &r, err, says)
+			t.Errorf("UnmarshalText(%q) gives %v, %v; want the zero Rule and an error containing %q", text, &r, err, says)
 		}
 	}
 }
@@ -80,30 +80,30 @@ func TestParseRuleExplainsNames(t *testing.T) {
 		"login: daily = 100/day; hourly=5/hour": `part 1: the name "login: daily" has a colon, so it must be quoted; ` + remedy,
 	} {
 		if r, err := bucket.ParseRule("login", text); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), remedy) {
-			t.Errorf("%q: %v, %v; want %q", text, r, err, says)
+			t.Errorf("ParseRule(%q) = %v, %v; want an error with %q and the remedy", text, r, err, says)
 		}
 	}
 	if r, err := bucket.ParseRule("login", `"login: daily" = 100/day`); err != nil || r.Limits()[0].Name != "login: daily" {
-		t.Errorf("a quoted name: %v, %v", r, err)
+		t.Errorf("ParseRule(quoted name) = %v, %v; want a limit named \"login: daily\"", r, err)
 	}
 }
 
-// ParseRule reports all parts that are wrong, and programs find the place.
+// ParseRule reports all parts that are wrong, and programs can find the offset.
 func TestParseRuleReportsAllParts(t *testing.T) {
 	_, err := bucket.ParseRule("login", "10/fortnight; 5/second; penalty x")
 	const want = `bucket: rule "login": part 1: rate string "10/fortnight": at offset 3: expected second, minute, hour, day, week, month or year, not "fortnight"
 bucket: rule "login": part 3: rate string "x": at offset 0: expected a count, as in 10/minute, not "x"`
 	if err == nil || err.Error() != want {
-		t.Errorf("got  %v\nwant %s", err, want)
+		t.Errorf("ParseRule() error:\n got %v\nwant %s", err, want)
 	}
 	if parseErr, ok := errors.AsType[*bucket.ParseError](err); !ok || parseErr.Offset != 3 || parseErr.Text != "10/fortnight" {
-		t.Errorf("the error is %+v", parseErr)
+		t.Errorf("ParseError = %+v, want offset 3 in 10/fortnight", parseErr)
 	}
 }
 
 func TestZeroRuleHasNoText(t *testing.T) {
 	if text, err := new(bucket.Rule).MarshalText(); err == nil || new(bucket.Rule).String() != "" {
-		t.Errorf("%q", text)
+		t.Errorf("zero Rule: MarshalText() = %q, %v, String() = %q; want an error and an empty string", text, err, new(bucket.Rule).String())
 	}
 }
 
@@ -135,7 +135,7 @@ func TestRulesAsJSON(t *testing.T) {
 		}
 		var got struct{ Rule bucket.Rule }
 		if err := json.Unmarshal(text, &got); err != nil || !sameRule(rule, &got.Rule) {
-			t.Fatalf("%v became %s and that %v, %v", rule, text, &got.Rule, err)
+			t.Fatalf("JSON round trip of %v through %s = %v, %v; want the same rule", rule, text, &got.Rule, err)
 		}
 	})
 }
@@ -162,7 +162,7 @@ func TestRulesNeverChange(t *testing.T) {
 	} {
 		rule := bucket.MustRule("api", "1/hour")
 		if err := parse(rule); err == nil || !sameRule(rule, bucket.MustRule("api", "1/hour")) {
-			t.Errorf("%s has made %v, %v", name, rule, err)
+			t.Errorf("%s into an existing rule gives %v, %v; want an error and an unchanged rule", name, rule, err)
 		}
 	}
 }
@@ -180,10 +180,10 @@ func FuzzRuleText(f *testing.F) {
 		}
 		out, err := r.MarshalText()
 		if err != nil {
-			t.Fatalf("%q has no text: %v", text, err)
+			t.Fatalf("%q: MarshalText() error = %v, want nil", text, err)
 		}
 		if err := again.UnmarshalText(out); err != nil || !sameRule(&r, &again) {
-			t.Fatalf("%q is %q and that %v, %v", text, out, &again, err)
+			t.Fatalf("round trip of %q through %q = %v, %v; want the same rule", text, out, &again, err)
 		}
 	})
 }

@@ -11,7 +11,7 @@ func TestSlackSurvivesItsText(t *testing.T) {
 	for _, text := range []string{"1000/minute; slack 500", "SLACK 500; 1000/day fixed; 2000/hour sliding", "slack = 1000/minute; slack 500"} {
 		var again bucket.Rule
 		if err := again.Set(bucket.MustRule("api", text).String()); err != nil || again.Slack() != 500 {
-			t.Errorf("%s: slack %d, %v", text, again.Slack(), err)
+			t.Errorf("round trip of %q: Slack() = %d, error %v; want 500", text, again.Slack(), err)
 		}
 	}
 }
@@ -32,7 +32,7 @@ func TestImpossibleSlackSaysWhy(t *testing.T) {
 		"100/minute slack 5":                  "write a semicolon",
 	} {
 		if _, err := bucket.ParseRule("api", text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", text, err, want)
+			t.Errorf("ParseRule(%q) error = %v, want it to contain %q", text, err, want)
 		}
 	}
 }

@@ -28,11 +28,11 @@ func TestUsageAsJSON(t *testing.T) {
 	}
 	var read bucket.Usage
 	if err := json.Unmarshal(b, &read); err != nil || !reflect.DeepEqual(read, usage) {
-		t.Errorf("read %+v, %v", read, err)
+		t.Errorf("Unmarshal() gives %+v, %v; want %+v", read, err, usage)
 	}
 	for _, bad := range []string{`10`, `"ten"`, `{}`, `"quota ="`} {
 		if err := json.Unmarshal([]byte(bad), new(bucket.Limit)); err == nil {
-			t.Errorf("%s is accepted", bad)
+			t.Errorf("Unmarshal(%s) into a Limit succeeded, want an error", bad)
 		}
 	}
 }

@@ -49,7 +49,7 @@ func TestDeny(t *testing.T) {
 	limits := httpmw.New(limiter, httpmw.Const("everybody"))
 	h := limits.Rule("app", "10/hour").Rule("search", "5/minute").Rule("slots", "2 concurrent").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		if n := limiter.Charged("slots", "everybody"); n != 1 {
-			t.Errorf("%d requests are running", n)
+			t.Errorf("Charged(slots) in the handler = %d, want 1", n)
 		}
 	}))
 	for i, x := range []struct {
@@ -69,7 +69,7 @@ func TestDeny(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 		if w.Code != x.status || w.Header().Get("RateLimit") != x.limit || w.Header().Get("Retry-After") != x.retryAfter {
-			t.Errorf("request %d: got %d %v", i, w.Code, w.Header())
+			t.Errorf("request %d: status %d, headers %v; want %d with RateLimit %q and Retry-After %q", i, w.Code, w.Header(), x.status, x.limit, x.retryAfter)
 		}
 		limiter.Allow("search")
 		limiter.Allow("slots")
@@ -89,7 +89,7 @@ func TestSettle(t *testing.T) {
 	}
 	d, err = limiter.Settle(t.Context(), d.Receipt, 12)
 	if err != nil || d.Remaining != 0 || limiter.Charged("rule", "a") != 12 {
-		t.Errorf("got %+v, %v, and %d tokens", d, err, limiter.Charged("rule", "a"))
+		t.Errorf("Settle(12) = %+v, %v, with %d tokens charged; want 0 remaining and 12 charged", d, err, limiter.Charged("rule", "a"))
 	}
 }
 
@@ -105,7 +105,7 @@ func TestFreeRequests(t *testing.T) {
 		d, _ := limiter.Take(t.Context(), rate, "a", 2)
 		d, _ = limiter.Settle(t.Context(), d.Receipt, 5)
 		if slots, tokens := limiter.Charged("slots", "a"), limiter.Charged("rate", "a"); slots != 0 || tokens != 0 || !d.Receipt.IsFree() {
-			t.Errorf("mode %v: %d slots, %d tokens, receipt %+v", mode, slots, tokens, d.Receipt)
+			t.Errorf("mode %v: charged %d slots and %d tokens, receipt %+v; want no charges and a free receipt", mode, slots, tokens, d.Receipt)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func TestDenyKeyAndLimit(t *testing.T) {
 	want := func(key string, reason bucket.Reason, limit string) {
 		t.Helper()
 		if d, err := limiter.Take(t.Context(), rule, key, 1); err != nil || d.Reason != reason || d.Limit.String() != limit || d.Allowed != (reason == bucket.NotDenied) {
-			t.Errorf("%s: %+v, %v", key, d, err)
+			t.Errorf("Take(%q) = %+v, %v; want reason %v and limit %q", key, d, err, reason, limit)
 		}
 	}
 	limiter.DenyKey("api", "alice", time.Second)
@@ -127,7 +127,7 @@ func TestDenyKeyAndLimit(t *testing.T) {
 	limiter.DenyLimit("api", "ban", time.Hour)
 	want("bob", bucket.ByPenalty, "ban")
 	if d, err := limiter.Wait(t.Context(), rule, "bob", 1); d.Allowed || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Wait: %+v, %v", d, err)
+		t.Errorf("Wait(denied key) = %+v, %v; want a denial and DeadlineExceeded", d, err)
 	}
 	limiter.Allow("api")
 	want("alice", bucket.NotDenied, "5 per 1 second")
@@ -166,7 +166,7 @@ func TestCallsAreThoseOfANode(t *testing.T) {
 		}
 		defer node.Close()
 		if got, want := story(t.Context(), buckettest.New(t)), story(t.Context(), node); !slices.Equal(got, want) {
-			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+			t.Errorf("the fake's results:\n%s\nwant the node's:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	})
 }
@@ -224,7 +224,7 @@ func TestVerdictOfTakeAll(t *testing.T) {
 		} {
 			ds, err := l.TakeAll(t.Context(), []bucket.Charge{{Rule: rule, Key: "a", Tokens: 1}, {Rule: rule, Key: "b", Tokens: tt.tokens}})
 			if ds.Allowed() != tt.allowed || ds.RetryAfter() != tt.retryAfter || !errors.Is(err, tt.err) {
-				t.Errorf("%d tokens: %+v, %v", tt.tokens, ds, err)
+				t.Errorf("TakeAll(%d tokens) = %+v, %v; want allowed %t, RetryAfter %v, error %v", tt.tokens, ds, err, tt.allowed, tt.retryAfter, tt.err)
 			}
 		}
 	})
@@ -266,7 +266,7 @@ func TestMistakesFailTheTest(t *testing.T) {
 		mistake(limiter)
 		test.cleanup()
 		if got := test.errors.String(); !strings.Contains(got, says) || (got == "") != (says == "") {
-			t.Errorf("got %q, want %q", got, says)
+			t.Errorf("the limiter reported %q, want %q", got, says)
 		}
 	}
 }

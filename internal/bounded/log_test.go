@@ -15,7 +15,7 @@ func TestLongTextIsCut(t *testing.T) {
 		t.Error("a text that fits has changed")
 	}
 	if got := Text(strings.Repeat("é", MaxText)); len(got) > MaxText || !utf8.ValidString(got) || !strings.HasSuffix(got, "é...") {
-		t.Errorf("%d bytes: %q", len(got), got)
+		t.Errorf("Text(long string) has %d bytes: %q; want valid UTF-8 of at most MaxText bytes, ending in dots", len(got), got)
 	}
 }
 
@@ -27,7 +27,7 @@ func TestLogOfStrangersIsBounded(t *testing.T) {
 			log.With("a", 1).WithGroup("b").Warn(long, "text", long, "error", errors.New(long))
 		}
 		if n := strings.Count(out.String(), "\n"); n != RecordsPerMinute || out.Len() > n*4*MaxText {
-			t.Errorf("%d records of %d bytes", n, out.Len())
+			t.Errorf("logged %d records in %d bytes, want %d records in at most %d bytes", n, out.Len(), RecordsPerMinute, RecordsPerMinute*4*MaxText)
 		}
 		time.Sleep(time.Minute)
 		log.Warn("next")

@@ -95,7 +95,7 @@ func TestLingeringConnectionIsEvictedAtOnce(t *testing.T) {
 		status(dial(largePost))
 		synctest.Wait()
 		if got := status(dial(get)); got != http.StatusOK || time.Since(began) > 0 {
-			t.Errorf("%d after %v", got, time.Since(began))
+			t.Errorf("GET = %d after %v, want 200 at once", got, time.Since(began))
 		}
 	})
 }
@@ -113,16 +113,16 @@ func TestEvictedConnectionCountsUntilItsWorkEnds(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		if started.Load() != 3 {
-			t.Errorf("%d handlers run", started.Load())
+			t.Errorf("%d handlers started, want 3", started.Load())
 		}
 		close(finish)
 		if got := status(dial(get)); got != http.StatusOK {
-			t.Errorf("afterwards: %d", got)
+			t.Errorf("GET after the handlers finished = %d, want 200", got)
 		}
 	})
 }
 
-// A handler that hangs doesn't keep the other places from being used.
+// A handler that hangs doesn't keep the listener from accepting other connections.
 func TestEvictionGoesOnPastAHungHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dial, began := serve(t, 2, func(_ http.ResponseWriter, r *http.Request) {
@@ -133,7 +133,7 @@ func TestEvictionGoesOnPastAHungHandler(t *testing.T) {
 		dial("PUT / HTTP/1.1\r\nHost: a\r\n\r\n")
 		dial("")
 		if got := status(dial(get)); got != http.StatusOK || time.Since(began) != evictionTimeout {
-			t.Errorf("%d after %v", got, time.Since(began))
+			t.Errorf("GET = %d after %v, want 200 after %v", got, time.Since(began), evictionTimeout)
 		}
 	})
 }
@@ -162,7 +162,7 @@ func TestClientThatDoesNotReadIsDropped(t *testing.T) {
 		dial := serve(t, 2, func(http.ResponseWriter, *http.Request) { time.Sleep(time.Hour) })
 		reads, lazy := dial(get), dial(get)
 		if got := status(reads); got != http.StatusOK {
-			t.Errorf("a client that reads gets %d", got)
+			t.Errorf("GET by a client that reads = %d, want 200", got)
 		}
 		time.Sleep(writeTimeout + time.Second)
 		if status(lazy) != 0 {
@@ -176,7 +176,7 @@ func TestHeadersAreBounded(t *testing.T) {
 		dial := serve(t, 2, readBody)
 		for size, want := range map[int]int{60 << 10: http.StatusOK, 70 << 10: http.StatusRequestHeaderFieldsTooLarge} {
 			if got := status(dial("GET / HTTP/1.1\r\nHost: a\r\nA: " + strings.Repeat("x", size) + "\r\n\r\n")); got != want {
-				t.Errorf("%d bytes: %d", size, got)
+				t.Errorf("GET with a header of %d bytes = %d, want %d", size, got, want)
 			}
 		}
 	})

@@ -26,7 +26,7 @@ func TestTimelineTellsStepsFromSuspensions(t *testing.T) {
 			c.Suspend(event.suspension)
 			time.Sleep(time.Second)
 			if now := time.Duration(line.Now()); now != event.now {
-				t.Errorf("%+v: the time is %v", event, now)
+				t.Errorf("after %+v: Now() = %v, want %v", event, now, event.now)
 			}
 		}
 		if want := []time.Duration{6 * time.Hour, -time.Hour}; !slices.Equal(steps, want) {
@@ -40,6 +40,6 @@ func TestMachineSuspended(t *testing.T) {
 	before := machineSuspended()
 	time.Sleep(2 * minJump)
 	if d := machineSuspended() - before; d.Abs() >= minJump {
-		t.Errorf("suspended for %v", d)
+		t.Errorf("machineSuspended() changed by %v during a sleep, want less than %v", d, minJump)
 	}
 }

@@ -34,7 +34,7 @@ func TestGateReleasesEveryCaller(t *testing.T) {
 }
 
 // BenchmarkGate shows what a gate does for the scheduling delay, and what it costs 300 callers,
-// also if other work starves the process. Run it with -benchtime 1500x.
+// even if other work starves the process. Run it with -benchtime 1500x.
 func BenchmarkGate(b *testing.B) {
 	for _, bb := range []struct {
 		name      string

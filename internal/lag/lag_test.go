@@ -35,7 +35,7 @@ func TestTimeoutGrowsWithTheDelay(t *testing.T) {
 				}
 				time.Sleep(30 * time.Second)
 				if d := m.Delay(); d != 0 {
-					t.Errorf("a delay of %v stays", d)
+					t.Errorf("Delay() after 30 s = %v, want 0", d)
 				}
 			})
 		})
@@ -46,14 +46,14 @@ func TestTimeoutGrowsWithTheDelay(t *testing.T) {
 func TestPauseExtendsATimeout(t *testing.T) {
 	timeout := new(Monitor).NewTimeout(time.Second)
 	if first, second := timeout.Extend(time.Hour), timeout.Extend(time.Hour); !first || second {
-		t.Errorf("extended: %t, and then %t", first, second)
+		t.Errorf("Extend(1h) twice = %t, %t; want true, false", first, second)
 	}
 }
 
 // memberlist dials with the rest of a time that may be over.
 func TestEmptyTimeoutEnds(t *testing.T) {
 	if timeout := new(Monitor).NewTimeout(0); timeout.Extend(0) {
-		t.Error("the timeout was extended")
+		t.Error("Extend(0) = true, want false")
 	}
 }
 
@@ -70,7 +70,8 @@ func TestYieldNoticesOtherWork(t *testing.T) {
 	}
 	m := new(Monitor)
 	for range 100 {
-		if m.Yield(); m.IsBusy() {
+		m.Yield()
+		if m.IsBusy() {
 			return
 		}
 	}

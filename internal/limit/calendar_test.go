@@ -172,6 +172,6 @@ func TestCalendarNeverAllocates(t *testing.T) {
 		p.Charge(State{}, 12, at(now))
 		now += int64(day)
 	}); n != 0 {
-		t.Errorf("a charge allocates %v times", n)
+		t.Errorf("Charge() allocates %v times, want 0", n)
 	}
 }

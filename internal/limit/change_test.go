@@ -112,12 +112,12 @@ func TestSettlementAfterAChange(t *testing.T) {
 		unchanged := b.Charge(cost, at(now))
 		_, wait := b.Settle(changed, cost, Receipt{Tokens: 1}, at(now)).Take(changed, 1, at(now))
 		if most := max(unchanged.FullAt-now, changed.Spec.Per*32/30+int64(time.Hour)); wait > most { // a month has up to 31 days
-			t.Fatalf("%+v to %+v: waits %v, at most %v", old.Spec, changed.Spec, time.Duration(wait), time.Duration(most))
+			t.Fatalf("%+v to %+v: Take() waits %v, want at most %v", old.Spec, changed.Spec, time.Duration(wait), time.Duration(most))
 		}
 	})
 }
 
-// A change of the count keeps the consumption in both directions, even by way of 0.
+// A change of the count keeps the usage in both directions, even by way of 0.
 func TestChangeKeepsTheConsumption(t *testing.T) {
 	forAllPairs(t, func(t *testing.T, random *rand.Rand, a, b *Part) {
 		parts := []*Part{a, b, newPart(t, Spec{Per: 1})}
@@ -211,7 +211,7 @@ func hasOwnBoundaries(a, b Spec) bool {
 	return (a.Aligned || a.Calendar) && a != b
 }
 
-// A window ends one period after its beginning, also if the period has changed since.
+// A window ends one period after its beginning, even if the period has changed since.
 func TestChangedPeriod(t *testing.T) {
 	const second = int64(time.Second)
 	for _, c := range []struct {
@@ -228,7 +228,7 @@ func TestChangedPeriod(t *testing.T) {
 		old, changed := newPart(t, Spec{Kind: c.kind, Count: 10, Per: 5 * second}), newPart(t, Spec{Kind: c.kind, Count: 10, Per: c.per})
 		b, _ := Bucket{}.Take(old, 1, at(0))
 		if _, reset := b.Under(changed, at(second)).Left(changed, at(second)); reset != c.want {
-			t.Errorf("%+v: full after %v", c, time.Duration(reset))
+			t.Errorf("%+v: Left() reports full after %v, want %v", c, time.Duration(reset), time.Duration(c.want))
 		}
 	}
 }

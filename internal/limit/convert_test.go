@@ -27,7 +27,7 @@ func TestConvertFixedWindows(t *testing.T) {
 	} {
 		s := c.to.Convert(c.from.Charge(State{}, 4, now), c.from, c.t)
 		if remaining, reset := c.to.Left(s, c.t); remaining != c.to.Spec.Count-4 || reset != int64(c.reset) {
-			t.Errorf("%s: %d left, full after %v", name, remaining, time.Duration(reset))
+			t.Errorf("%s: Left() = %d, %v; want %d, %v", name, remaining, time.Duration(reset), c.to.Spec.Count-4, c.reset)
 		}
 	}
 }

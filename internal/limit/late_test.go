@@ -36,7 +36,7 @@ func TestAddLateToAnUnusedBucket(t *testing.T) {
 	})
 }
 
-// What a denied request tells about a smaller one never denies that one for too long.
+// The wait derived from a larger request's denial never exceeds the smaller request's real wait.
 func TestLeastWait(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPart(t)

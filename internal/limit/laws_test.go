@@ -19,11 +19,11 @@ func TestTakeAndWait(t *testing.T) {
 		remaining, _ := p.Left(s, at(now))
 		next, wait := p.Take(s, n, at(now))
 		if (wait == 0) != (n <= remaining) {
-			t.Fatalf("%+v: %d tokens of %d: wait %d", p.Spec, n, remaining, wait)
+			t.Fatalf("%+v: Take(%d) with %d remaining waits %d, want 0 exactly if enough remain", p.Spec, n, remaining, wait)
 		}
 		if wait == 0 {
 			if after, _ := p.Left(next, at(now)); after != remaining-n {
-				t.Fatalf("%+v: %d tokens of %d leave %d", p.Spec, n, remaining, after)
+				t.Fatalf("%+v: Take(%d) with %d remaining leaves %d, want %d", p.Spec, n, remaining, after, remaining-n)
 			}
 			return
 		}
@@ -64,7 +64,7 @@ func TestFull(t *testing.T) {
 	})
 }
 
-// A charge counts whole, also if the bucket has a debt afterwards. Only a log has no debt.
+// A charge counts whole, even if the bucket has a debt afterwards. Only a log has no debt.
 func TestChargeLeavesADebt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPart(t)

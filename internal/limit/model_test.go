@@ -13,8 +13,8 @@ type model interface {
 	// used returns the whole tokens that count. The time never runs backwards.
 	used(now int64) int64
 	charge(n, now int64)
-	// refund gives back a charge, by its place in the order of charges. exact is false if
-	// the algorithm may give back less.
+	// refund gives back a charge, by its index in the order of charges. exact is false if the
+	// algorithm may give back less.
 	refund(index int, now int64) (exact bool)
 }
 
@@ -103,7 +103,8 @@ func (m *bucketModel) used(now int64) int64 {
 }
 
 func (m *bucketModel) give(tokens *big.Rat) {
-	if m.owed.Sub(m.owed, tokens); m.owed.Sign() < 0 {
+	m.owed.Sub(m.owed, tokens)
+	if m.owed.Sign() < 0 {
 		m.owed = new(big.Rat)
 	}
 }
@@ -120,7 +121,8 @@ func (m *bucketModel) refund(index int, now int64) bool {
 	c := m.charges[index]
 	share := big.NewRat(m.Count, m.Per)
 	share.Mul(share, big.NewRat(now-c[1], m.Burst))
-	if share.Sub(big.NewRat(1, 1), share); share.Sign() > 0 {
+	share.Sub(big.NewRat(1, 1), share)
+	if share.Sign() > 0 {
 		m.give(share.Mul(share, big.NewRat(c[0], 1)))
 	}
 	return true

@@ -41,7 +41,7 @@ func TestEncodedRule(t *testing.T) {
 		"0000000000000003", "0301", "05", "8094ebdc03", "05", "00010000", "00",
 	}, "")
 	if got := hex.EncodeToString([]byte(r.Encoded)); got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
+		t.Errorf("Rule.Encoded:\n got %s\nwant %s", got, want)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestDecodedRuleIsTheSame(t *testing.T) {
 		}
 		same := func(a, b Part) bool { return a.ID == b.ID && a.Spec == b.Spec && a.Kept == b.Kept }
 		if !slices.EqualFunc(r.Parts, decoded.Parts, same) || r.Penalties != decoded.Penalties || r.Encoded != decoded.Encoded {
-			t.Fatalf("%+v is decoded as %+v", r, decoded)
+			t.Fatalf("DecodeRule() = %+v, want %+v", decoded, r)
 		}
 	})
 }
@@ -110,7 +110,7 @@ func TestImpossibleRules(t *testing.T) {
 		"a long zone":                {limit(func(s *Spec) { s.Per, s.Calendar, s.Zone = int64(day), true, strings.Repeat("A", 65) }), 0},
 	} {
 		if r, err := NewRule(c.parts, c.penalties); err == nil || r != nil || !strings.HasPrefix(err.Error(), "limit: ") {
-			t.Errorf("%s: got %+v, %v", name, r, err)
+			t.Errorf("NewRule(%s) = %+v, %v; want an error from package limit", name, r, err)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestMalformedRules(t *testing.T) {
 		"a zone cut short":        tokyo[:len(tokyo)-1],
 	} {
 		if r, err := DecodeRule([]byte(encoded)); err == nil || r != nil || !strings.HasPrefix(err.Error(), "limit: malformed rule") {
-			t.Errorf("%s: got %+v, %v", name, r, err)
+			t.Errorf("DecodeRule(%s) = %+v, %v; want a malformed rule error", name, r, err)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func FuzzDecodeRule(f *testing.F) {
 			return
 		}
 		if r.Encoded != string(b) || len(b) > MaxRuleBytes {
-			t.Fatalf("%x is encoded as %x", b, r.Encoded)
+			t.Fatalf("DecodeRule(%x).Encoded = %x, want the input, of at most MaxRuleBytes", b, r.Encoded)
 		}
 		for _, r := range []*Rule{r, r.Share(3)} {
 			for i := range r.Parts {
@@ -196,7 +196,7 @@ func TestShare(t *testing.T) {
 		t.Error("Share doesn't remember its last result")
 	}
 	if n := testing.AllocsPerRun(100, func() { r.Share(4) }); n != 0 {
-		t.Errorf("a remembered share allocates %v times", n)
+		t.Errorf("a cached Share() allocates %v times, want 0", n)
 	}
 }
 
@@ -207,13 +207,13 @@ func TestSharesAddUp(t *testing.T) {
 		replicas := rapid.Int64Range(2, 100).Draw(t, "replicas")
 		share := newRule(t, 0, p.Spec).Share(int(replicas)).Parts[0].Spec
 		if share.Burst != max(1, p.Spec.Burst/replicas) {
-			t.Fatalf("%+v: 1 of %d has %+v", p.Spec, replicas, share)
+			t.Fatalf("%+v: Share(%d) = %+v, want a Burst of %d", p.Spec, replicas, share, max(1, p.Spec.Burst/replicas))
 		}
 		rate, sum := big.NewRat(p.Spec.Count, p.Spec.Per), big.NewRat(share.Count, share.Per)
 		sum.Mul(sum, big.NewRat(replicas, 1))
 		isBucket := p.Spec.Kind == TokenBucket || p.Spec.Kind == LeakyBucket
 		if isBucket && sum.Cmp(rate) != 0 || !isBucket && share.Count > 1 && sum.Cmp(rate) > 0 {
-			t.Fatalf("%+v: 1 of %d has %+v", p.Spec, replicas, share)
+			t.Fatalf("%+v: Share(%d) = %+v, want the shares to add up to the rate (for a window, at most)", p.Spec, replicas, share)
 		}
 	})
 }
@@ -243,7 +243,7 @@ func TestCovers(t *testing.T) {
 		"one more":      {rule(former, former), false},
 	} {
 		if got := tt.next.Covers(rule(former)); got != tt.want {
-			t.Errorf("%s: %t, want %t", name, got, tt.want)
+			t.Errorf("%s: Covers() = %t, want %t", name, got, tt.want)
 		}
 	}
 }

@@ -13,7 +13,8 @@ func (s *State) Code(c *wire.Codec) {
 	wire.Number(c, &s.Detail)
 	wire.Number(c, &s.Before)
 	hasLog := s.Log != nil
-	if wire.Flag(c, &hasLog); !hasLog {
+	wire.Flag(c, &hasLog)
+	if !hasLog {
 		return
 	}
 	if c.Reading {

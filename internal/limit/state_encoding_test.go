@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A state that travels to a replica with another clock keeps its consumption, and its debt.
+// A state that travels to a replica with another clock keeps its usage, and its debt.
 func TestEncodedStates(t *testing.T) {
 	const charged, sent, received = int64(time.Hour), int64(time.Hour + time.Second), int64(5 * time.Hour)
 	for _, kind := range kinds {
@@ -19,7 +19,7 @@ func TestEncodedStates(t *testing.T) {
 			encoded := EncodeStates([]State{before.State}, sent)
 			states, err := rule.DecodeStates(encoded, received)
 			if err != nil {
-				t.Fatalf("kind %d, %d tokens: %v", kind, tokens, err)
+				t.Fatalf("DecodeStates(kind %d, %d tokens) error = %v, want nil", kind, tokens, err)
 			}
 			after, wantDebt := Bucket{Part: part, State: states[0]}, max(0, tokens-10)
 			if !part.CanOwe() {

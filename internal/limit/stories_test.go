@@ -30,7 +30,7 @@ const (
 	ns = time.Nanosecond
 )
 
-// tell sends the steps of a story to an unused bucket.
+// runStory sends the steps of a story to an unused bucket.
 func tell(t *testing.T, spec Spec, steps []step) {
 	t.Helper()
 	p := newPart(t, spec)
@@ -249,7 +249,7 @@ func TestSeventhsNeverDrift(t *testing.T) {
 		_, early := p.Take(s, 1, at(due-1))
 		next, late := p.Take(s, 1, at(due))
 		if early != 1 || late != 0 {
-			t.Fatalf("token %d at %d: wait %d and %d", i, due, early, late)
+			t.Fatalf("token %d, due at %d: Take() waits %d just before and %d when due, want 1 and 0", i, due, early, late)
 		}
 		s = next
 	}
@@ -287,7 +287,7 @@ func TestSlidingLogRefundsTheNearestTokens(t *testing.T) {
 		log := Log{10, 20, 20, 30, 30}
 		got := p.Refund(State{FullAt: 130, Log: &log}, c.r.Tokens, c.r, at(70))
 		if !slices.Equal(got.Log.times(), c.want) {
-			t.Errorf("%+v leaves %v, want %v", c.r, got.Log.times(), c.want)
+			t.Errorf("Refund(%+v) leaves %v, want %v", c.r, got.Log.times(), c.want)
 		}
 	}
 }
@@ -296,6 +296,6 @@ func TestSlidingLogStaysInOrder(t *testing.T) {
 	p := newPart(t, Spec{Kind: SlidingLog, Count: 10, Per: 100})
 	s := p.Charge(p.Charge(State{}, 2, at(50)), 2, at(40))
 	if !slices.Equal(*s.Log, Log{50, 50, 50, 50}) {
-		t.Errorf("a late request leaves %v", *s.Log)
+		t.Errorf("Charge(at 40) after Charge(at 50) leaves %v, want [50 50 50 50]", *s.Log)
 	}
 }

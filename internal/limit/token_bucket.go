@@ -64,7 +64,8 @@ func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
 	}
 	back, most := g.cost(n), g.cost(r.Tokens)
 	// Subtract refillTime · Age/T, computed as tokens · Age/burst to avoid the rounded T.
-	if most.nanos -= mulDiv(g.used(most), int64(r.Age), g.burst); most.nanos < back.nanos {
+	most.nanos -= mulDiv(g.used(most), int64(r.Age), g.burst)
+	if most.nanos < back.nanos {
 		back = most
 	}
 	if back.nanos <= 0 {
@@ -142,7 +143,8 @@ func (g *gcra) used(owed span) int64 {
 func (g *gcra) divide(owed span) (tokens, rest uint64) {
 	hi, lo := bits.Mul64(uint64(owed.nanos), g.tokens)
 	lo, borrow := bits.Sub64(lo, owed.part, 0)
-	if hi -= borrow; hi >= g.period {
+	hi -= borrow
+	if hi >= g.period {
 		return math.MaxInt64, 0
 	}
 	return bits.Div64(hi, lo, g.period)

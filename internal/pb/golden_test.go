@@ -84,7 +84,7 @@ func decode(t *testing.T, path string) (got, want proto.Message) {
 	comment, _, _ := strings.Cut(string(text), "\n")
 	encoded, err := hex.DecodeString(strings.TrimPrefix(comment, "# "))
 	if err := errors.Join(err, proto.Unmarshal(encoded, got), prototext.Unmarshal(text, want)); err != nil {
-		t.Fatalf("%s: %v", path, err)
+		t.Fatalf("decoding %s: %v", path, err)
 	}
 	return got, want
 }

@@ -35,7 +35,8 @@ func BenchmarkDecide(b *testing.B) {
 				for b.Loop() {
 					now += 10_000
 					s.Decide(&store.Request{Rule: rule, Digest: digests[i], Tokens: 1}, clock.Instant(now), &v)
-					if i += 7919; i >= keys {
+					i += 7919
+					if i >= keys {
 						i %= keys
 					}
 				}

@@ -40,7 +40,7 @@ func TestChanges(t *testing.T) {
 	ask(t, owner, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Reset}, now)
 	owner.Sweep(clock.Instant(now))
 	step("after a reset and a sweep", 1, 10)
-	take(t, standby, rule, "alice", 3, now) // by the copy, and the owner never hears
+	take(t, standby, rule, "alice", 3, now) // decided from the copy, and never reported to the owner
 	owner.ChargeLate(lateCharge(rule, 0), clock.Instant(now))
 	step("after a report that adds nothing", 1, 10)
 }
@@ -87,7 +87,7 @@ func TestChangedReceivesOnce(t *testing.T) {
 		select {
 		case <-s.Changed():
 		default:
-			t.Fatalf("round %d: nobody hears of a change", round)
+			t.Fatalf("round %d: Changed() was not signaled after a change", round)
 		}
 		s.Changes(0, func(int, bool) bool { return true }, func(int, []byte) {})
 	}
@@ -99,7 +99,7 @@ func TestReplacedBucketsAreNoChanges(t *testing.T) {
 	take(t, owner, rule, "alice", 1, 0)
 	copyChanges(t, owner, standby, 0)
 	if n := copyChanges(t, standby, owner, 0); n != 0 {
-		t.Errorf("%d copies", n)
+		t.Errorf("Changes() on the standby returned %d copies, want 0", n)
 	}
 }
 
@@ -194,10 +194,10 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := s.Replace(0, bad, whole, 3); err == nil {
-				t.Errorf("%s: no error", name)
+				t.Errorf("Replace(%s) succeeded, want an error", name)
 			}
 			if err := s.Merge(0, bad, store.NoneOutdated, 3, 3); err == nil {
-				t.Errorf("%s: no error of Merge", name)
+				t.Errorf("Merge(%s) succeeded, want an error", name)
 			}
 			if !bytes.Equal(s.AppendCopy(nil, 0, 3), good) && s.Stats().Buckets != len(rule.Parts) {
 				t.Errorf("%s: the partition has changed", name)
@@ -240,10 +240,10 @@ func TestUnreadableBucketsAreSkipped(t *testing.T) {
 func TestMalformedCopyOverwritesNothing(t *testing.T) {
 	_, good := allAlgorithms(t)
 	if set := newStore(0).Overwritten(0, good, true, 3); set != nil {
-		t.Errorf("a whole copy overwrites only %v", set)
+		t.Errorf("Overwritten(whole copy) = %v, want nil", set)
 	}
 	if set := newStore(0).Overwritten(0, good[:len(good)-1], true, 3); set == nil || len(set) > 0 {
-		t.Errorf("a malformed copy overwrites %#v", set)
+		t.Errorf("Overwritten(malformed copy) = %#v, want an empty, non-nil set", set)
 	}
 }
 
@@ -263,7 +263,7 @@ func FuzzReplace(f *testing.F) {
 			for op := store.Take; op <= store.Reset; op++ {
 				r := store.Request{Rule: rule, Digest: d, Tokens: 2, Op: op, Receipt: limit.Receipt{Tokens: 1, Age: 1}}
 				if v := ask(t, s, r, now); v.Remaining < 0 || v.Allowed != (v.RetryAfter == 0) || v.RetryAfter < 0 || v.ResetAfter < 0 {
-					t.Fatalf("%+v: %+v", r, v)
+					t.Fatalf("Decide(%+v) = %+v, want no negative values, and a RetryAfter exactly if denied", r, v)
 				}
 			}
 			now += 100 * day

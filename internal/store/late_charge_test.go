@@ -73,7 +73,7 @@ func TestLateChargesLeaveNoDebt(t *testing.T) {
 						delta := &unreported[asker].Deltas[0]
 						*delta = rule.Parts[0].Charge(*delta, 1, s.Time(clock.Instant(now)))
 					} else if v := take(t, s, rule, "alice", 1, now); !v.Allowed {
-						rt.Fatalf("%+v: denied after %v: %+v", spec, time.Duration(now), v)
+						rt.Fatalf("%+v: take() at %v = %+v, want allowed", spec, time.Duration(now), v)
 					}
 				}
 				if i := rapid.IntRange(-1, 1).Draw(rt, "reporter"); i >= 0 {
@@ -85,7 +85,7 @@ func TestLateChargesLeaveNoDebt(t *testing.T) {
 	}
 }
 
-// Tokens that haven't come back are charged, also if the owner has opened the window a little
+// Tokens that haven't come back are charged, even if the owner has opened the window a little
 // later, and each once.
 func TestLateChargesCount(t *testing.T) {
 	for _, spec := range everyKind(100, 1000*hour) {
@@ -109,7 +109,7 @@ func TestDoubtfulTokensAreForgivenAndCounted(t *testing.T) {
 		take(t, s, rule, "alice", 5, hour/2)
 		s.ChargeLate(lateCharge(rule, 12), clock.Instant(hour/2))
 		if v := take(t, s, rule, "alice", 0, hour/2); v.Remaining != 95 || s.Stats().Forgiven != 12 {
-			t.Errorf("kind %d: %d are left, %d forgiven", kind, v.Remaining, s.Stats().Forgiven)
+			t.Errorf("kind %d: ChargeLate(12) leaves %d remaining and %d forgiven, want 95 and 12", kind, v.Remaining, s.Stats().Forgiven)
 		}
 	}
 }

@@ -19,14 +19,14 @@ func TestOvertakenRequest(t *testing.T) {
 			r.Tokens = 1
 			v := ask(t, s, r, early)
 			if !v.Allowed || v.Remaining != 0 {
-				t.Fatalf("the last token: %+v", v)
+				t.Fatalf("taking the last token = %+v, want allowed with 0 remaining", v)
 			}
 			if v := ask(t, s, r, early); v.Allowed {
-				t.Errorf("a token too many: %+v", v)
+				t.Errorf("taking from the empty bucket = %+v, want denied", v)
 			}
 			r.Op, r.Tokens, r.Receipt = store.Settle, 0, limit.Receipt{Tokens: 1, Age: time.Duration(late - (early + int64(v.Late)))}
 			if v := ask(t, s, r, late); v.Remaining != 1 {
-				t.Errorf("after the refund: %+v", v)
+				t.Errorf("refund = %+v, want 1 remaining", v)
 			}
 		})
 	}

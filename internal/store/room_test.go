@@ -53,7 +53,7 @@ func TestKnownKeysDoNotShare(t *testing.T) {
 	s.Sweep(clock.Instant(2 * second)) // also alice's bucket under the fast limit
 	flood(t, s, rule, 2*second, 2*second+second/30)
 	if v := take(t, s, rule, "alice", 1, 2*second+second/30); !v.Allowed || v.Remaining != 0 {
-		t.Errorf("%+v", v)
+		t.Errorf("take(alice) after two floods = %+v, want allowed with 0 remaining", v)
 	}
 	if s.Stats().Overflow == 0 {
 		t.Error("all keys have found room")
@@ -130,18 +130,19 @@ func TestFloodStaysInItsRule(t *testing.T) {
 	}
 }
 
-// A key in a shared bucket hears so, and gets no penalty for the requests of others.
+// A key in a shared bucket is denied with that reason, and gets no penalty for the requests of
+// others.
 func TestSharedBucketsSaySo(t *testing.T) {
 	s, rule := newStore(1<<20), newRule(t, 1, tokenBucket(1, day), tokenBucket(1, day))
 	flood(t, s, rule, 0, second/15)
 	for range 3 {
 		if v := take(t, s, rule, "alice", 1, second); v.Reason != store.BySharedBucket {
-			t.Errorf("%+v", v)
+			t.Errorf("take(new key) after a flood = %+v, want BySharedBucket", v)
 		}
 	}
 	v := ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Inspect}, second)
 	if u := v.Usage(); !u.IsShared || u.Used != 1 {
-		t.Errorf("%+v", u)
+		t.Errorf("Usage() = %+v, want a shared bucket with 1 token used", u)
 	}
 }
 
@@ -153,7 +154,7 @@ func TestSharedBucketsTakeNoEndlessDebt(t *testing.T) {
 	ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Tokens: 1 << 53}, second)
 	v := ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Inspect}, second)
 	if u := v.Usage(); !u.IsShared || u.Debt != 3 {
-		t.Errorf("%+v", u)
+		t.Errorf("Usage() after a huge Settle = %+v, want a shared bucket with a debt of 3", u)
 	}
 }
 
@@ -171,10 +172,10 @@ func TestNoRoomIsReported(t *testing.T) {
 		small := newStore(4 << 10)
 		err := receive(small)
 		if stats := small.Stats(); !errors.Is(err, store.ErrNoRoom) || stats.Buckets+int(stats.Lost) != 200 {
-			t.Errorf("%s: %v, %+v", name, err, stats)
+			t.Errorf("%s without room = %v, stats %+v; want ErrNoRoom, and 200 buckets stored or lost", name, err, stats)
 		}
 		if err := receive(newStore(4 << 20)); err != nil {
-			t.Errorf("%s with room: %v", name, err)
+			t.Errorf("%s with room = %v, want nil", name, err)
 		}
 	}
 }
@@ -186,7 +187,7 @@ func TestFloodOfRules(t *testing.T) {
 		ask(t, s, store.Request{Rule: rule, Digest: otherRule(i, "alice"), Tokens: 1}, 0)
 	}
 	if stats := s.Stats(); stats.Bytes > 2<<20 {
-		t.Errorf("%+v", stats)
+		t.Errorf("Stats() = %+v, want at most 2 MiB", stats)
 	}
 }
 
@@ -199,7 +200,7 @@ func TestCopiesFindRoomInAFlood(t *testing.T) {
 	flood(t, owner, rule, 0, second/1000)
 	copyChanges(t, owner, standby, second)
 	if v := take(t, standby, rule, "alice", 1, second); v.Allowed || standby.Stats().Lost > 0 {
-		t.Errorf("%+v, %+v", v, standby.Stats())
+		t.Errorf("take(alice) on the standby = %+v, stats %+v; want denied and no lost buckets", v, standby.Stats())
 	}
 }
 
@@ -216,10 +217,10 @@ func TestSharedBucketsDoNotMove(t *testing.T) {
 		}
 	}
 	if stats := to.Stats(); stats.Shared > 0 || stats.Buckets == 0 {
-		t.Errorf("the next owner has %+v", stats)
+		t.Errorf("next owner: Stats() = %+v, want some buckets, none of them shared", stats)
 	}
 	if stats := from.Stats(); stats.Shared > 0 || stats.Buckets > 0 {
-		t.Errorf("the former owner has %+v", stats)
+		t.Errorf("former owner: Stats() = %+v, want no buckets", stats)
 	}
 }
 
@@ -249,12 +250,13 @@ func TestMemoryOfABucket(t *testing.T) {
 		s.DecideCopy(&store.Request{Rule: rule, Digest: store.Digest{Hi: i << 54, Lo: i * 0x9e3779b97f4a7c15}, Tokens: 1}, 0, &v)
 		if i%5000 == 4999 {
 			if stats := s.Stats(); i > 30_000 && stats.Bytes > 64*stats.Buckets {
-				t.Fatalf("%d bytes for %d buckets", stats.Bytes, stats.Buckets)
+				t.Fatalf("Stats() shows %d bytes for %d buckets, want at most 64 per bucket", stats.Bytes, stats.Buckets)
 			}
 		}
 	}
-	if s.Sweep(math.MaxInt64); s.Stats().Bytes > 1<<17 {
-		t.Errorf("%d bytes without buckets", s.Stats().Bytes)
+	s.Sweep(math.MaxInt64)
+	if s.Stats().Bytes > 1<<17 {
+		t.Errorf("Stats().Bytes after Sweep = %d, want at most 128 KiB", s.Stats().Bytes)
 	}
 }
 
@@ -272,7 +274,7 @@ func TestAnyPartitionsCanUseAllMemory(t *testing.T) {
 			send(digest(strconv.Itoa(i)))
 		}
 		if stats := s.Stats(); stats.Buckets < 30_000 || stats.Bytes > maxBytes*17/16 {
-			t.Errorf("%d partitions: %d buckets in %d bytes", held, stats.Buckets, stats.Bytes)
+			t.Errorf("%d partitions: %d buckets in %d bytes, want at least 30000 in at most %d", held, stats.Buckets, stats.Bytes, maxBytes*17/16)
 		}
 		for i := range 200 {
 			if v := send(otherRule(1, strconv.Itoa(i))); !v.Allowed {
@@ -333,7 +335,7 @@ func heap() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// The tokens that a key took from a shared bucket still count when the flood has ended, also if
+// The tokens that a key took from a shared bucket still count when the flood has ended, even if
 // buckets are large.
 func TestUsageOutlastsTheFlood(t *testing.T) {
 	s, rule := newStore(1<<20), newRule(t, 0, limit.Spec{Kind: limit.SlidingLog, Count: 100, Per: hour, Burst: 100})

@@ -27,7 +27,8 @@ func (j *journal) add(id Digest, sh *shard) {
 	if j.ids == nil {
 		return
 	}
-	if j.ids[id] = true; len(j.ids) > max(least, int(sh.used)/perShard/8) {
+	j.ids[id] = true
+	if len(j.ids) > max(least, int(sh.used)/perShard/8) {
 		*j = journal{}
 	}
 }

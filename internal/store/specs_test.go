@@ -17,7 +17,7 @@ func TestNumbersOfSpecsAreUsedAgain(t *testing.T) {
 	s := newSpecs(0)
 	a, b := s.acquire(partOf(1), new(atomic.Int64)), s.acquire(partOf(2), new(atomic.Int64))
 	if a == b || a == 0 || b == 0 || s.acquire(partOf(1), new(atomic.Int64)) != a || s.at(b).Spec.Count != 2 {
-		t.Fatalf("numbers %d and %d", a, b)
+		t.Fatalf("acquire(two Specs) = %d, %d; want distinct, nonzero, stable numbers", a, b)
 	}
 	s.release(a)
 	if c := s.acquire(partOf(3), new(atomic.Int64)); c == a {

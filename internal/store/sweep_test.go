@@ -41,17 +41,17 @@ func TestFilledReceivesAfterTheStoreWasEmpty(t *testing.T) {
 	for round := range int64(2) {
 		select {
 		case <-s.Filled():
-			t.Fatal("the store is empty")
+			t.Fatal("an empty store signaled that it needs a sweep")
 		default:
 		}
 		take(t, s, rule, "alice", 1, round*hour)
 		select {
 		case <-s.Filled():
 		default:
-			t.Fatalf("round %d: nobody hears of the first bucket", round)
+			t.Fatalf("round %d: the first bucket did not signal that a sweep is needed", round)
 		}
 		if again := s.Sweep(clock.Instant(round*hour + minute)); again != 0 {
-			t.Fatalf("again in %v, though the store is empty", again)
+			t.Fatalf("Sweep(empty store) = %v, want 0", again)
 		}
 	}
 }

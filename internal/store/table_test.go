@@ -18,7 +18,7 @@ func TestEntriesAreSmallAndWithoutPointers(t *testing.T) {
 		switch field.Type.Kind() {
 		case reflect.Struct, reflect.Int64, reflect.Uint64, reflect.Uint32:
 		default:
-			t.Errorf("field %s has the type %s", field.Name, field.Type)
+			t.Errorf("field %s has the type %s, want a type without pointers", field.Name, field.Type)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestTableAgainstMap(t *testing.T) {
 		}
 		for id, i := range want {
 			if e := table.find(id); e == nil || e.used != i {
-				t.Fatalf("%x: got %+v, want %d", id, e, i)
+				t.Fatalf("find(%x) = %+v, want the entry with value %d", id, e, i)
 			}
 		}
 	})
@@ -84,9 +84,10 @@ func TestRemoveAtTheEndOfATable(t *testing.T) {
 			table.place(entry{id: Digest{Lo: homes[name] << 61}, spec: uint32(name)})
 		}
 		if got := layout(table); got != "bcdefg.a" {
-			t.Fatalf("the table is %s", got)
+			t.Fatalf("layout() = %s, want bcdefg.a", got)
 		}
-		if table.remove(slot); layout(table) != want {
+		table.remove(slot)
+		if layout(table) != want {
 			t.Errorf("without slot %d the table is %s, want %s", slot, layout(table), want)
 		}
 	}
@@ -122,6 +123,6 @@ func TestChosenDigestsAreSpread(t *testing.T) {
 		}
 	}
 	if steps > 5*keys {
-		t.Errorf("a search takes %d steps", steps/keys)
+		t.Errorf("a search takes %d steps on average, want at most 5", steps/keys)
 	}
 }

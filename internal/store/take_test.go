@@ -27,7 +27,7 @@ func TestTurnsAreThoseOfAPatientCaller(t *testing.T) {
 			v := ask(t, waiting, store.Request{Rule: rule, Digest: digest("alice"), Tokens: 1, MaxWait: 100 * 24 * time.Hour}, 0)
 			if spec.Kind == limit.SlidingLog { // can't have a debt
 				if v.Allowed != (i < 10) || v.Delay != 0 {
-					t.Errorf("%s: request %d: %+v", name, i, v)
+					t.Errorf("%s: request %d = %+v, want allowed %t and no delay", name, i, v, i < 10)
 				}
 				continue
 			}
@@ -83,7 +83,7 @@ func TestKeptTokens(t *testing.T) {
 			allowed bool
 		}{{low, 7, false}, {low, 5, true}, {low, 1, true}, {low, 1, false}, {rule, 3, true}, {rule, 1, true}, {rule, 1, false}} {
 			if v := take(t, s, c.rule, "alice", c.tokens, 0); v.Allowed != c.allowed {
-				t.Errorf("%s: request %d: %+v", name, i, v)
+				t.Errorf("%s: request %d = %+v, want allowed %t", name, i, v, c.allowed)
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func TestBlock(t *testing.T) {
 			want := func(s *store.Store, now int64, blocked time.Duration) {
 				t.Helper()
 				if v := take(t, s, rule, "alice", 0, now); v.Allowed != (blocked == 0) || v.RetryAfter != blocked {
-					t.Errorf("%s/%s: at %v: %+v", name, move, time.Duration(now), v)
+					t.Errorf("%s/%s: take() at %v = %+v, want blocked for %v", name, move, time.Duration(now), v, blocked)
 				}
 			}
 			take(t, owner, rule, "alice", 3, 0)
@@ -124,7 +124,8 @@ func TestBlock(t *testing.T) {
 			block(standby, time.Hour, minute)
 			ask(t, standby, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Reset}, minute)
 			want(standby, minute, 0)
-			if standby.Sweep(clock.Instant(minute)); standby.Stats().Buckets > 0 {
+			standby.Sweep(clock.Instant(minute))
+			if standby.Stats().Buckets > 0 {
 				t.Errorf("%s/%s: %d buckets are left after a reset", name, move, standby.Stats().Buckets)
 			}
 		}
@@ -151,7 +152,7 @@ func TestPenaltiesSparePatientCallers(t *testing.T) {
 			ask(t, s, store.Request{Rule: c.rule, Digest: digest("alice"), Tokens: 1, MaxWait: c.maxWait}, 0)
 		}
 		if v := take(t, s, rule, "alice", 1, minute); v.Allowed != c.allowed {
-			t.Errorf("%+v: %+v", c, v)
+			t.Errorf("%+v: take() after a minute = %+v, want allowed %t", c, v, c.allowed)
 		}
 	}
 }

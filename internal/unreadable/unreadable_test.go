@@ -24,7 +24,7 @@ func TestSplit(t *testing.T) {
 		{errors.Join(One(second), errors.Join(failure, three)), Items{4, second}, failure},
 	} {
 		if skipped, others := Split(tt.err); skipped != tt.skipped || !errors.Is(others, tt.others) {
-			t.Errorf("%v: got %v and %v", tt.err, skipped, others)
+			t.Errorf("Split(%v) = %v, %v; want %v, %v", tt.err, skipped, others, tt.skipped, tt.others)
 		}
 	}
 }

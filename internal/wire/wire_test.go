@@ -30,14 +30,16 @@ func TestWriteAndRead(t *testing.T) {
 		got, want := sample{}, sent
 		want.times = times
 		r := Codec{B: w.B, Reading: true, Now: now}
-		if got.code(&r); r.Err != nil || len(r.B) > 0 || !reflect.DeepEqual(got, want) {
-			t.Errorf("got %+v, want %+v; %+v", got, want, r)
+		got.code(&r)
+		if r.Err != nil || len(r.B) > 0 || !reflect.DeepEqual(got, want) {
+			t.Errorf("decoded %+v, want %+v with no error or bytes left; the codec is %+v", got, want, r)
 		}
 	}
 	for length := range w.B {
 		r := Codec{B: w.B[:length], Reading: true}
-		if new(sample).code(&r); r.Err == nil || len(r.B) > 0 {
-			t.Errorf("%d of %d bytes: %+v", length, len(w.B), r)
+		new(sample).code(&r)
+		if r.Err == nil || len(r.B) > 0 {
+			t.Errorf("decoding %d of %d bytes leaves %+v, want an error and no bytes left", length, len(w.B), r)
 		}
 	}
 }

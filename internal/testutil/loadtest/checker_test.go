@@ -144,7 +144,7 @@ func TestBoundOf(t *testing.T) {
 		}
 		got, err := BoundOf(limits[0])
 		if got != want || (err != nil) != (want == Bound{}) || err != nil && !strings.Contains(err.Error(), limits[0].String()) {
-			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
+			t.Errorf("BoundOf(%s) = %+v, %v; want %+v", text, got, err, want)
 		}
 	}
 }

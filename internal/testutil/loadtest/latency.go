@@ -99,7 +99,8 @@ func (l *Latency) Quantile(permille int64) time.Duration {
 	rank := (l.total.Load()*permille + 999) / 1000
 	sum := int64(0)
 	for i := range l.counts {
-		if sum += l.counts[i].Load(); sum >= rank && sum > 0 {
+		sum += l.counts[i].Load()
+		if sum >= rank && sum > 0 {
 			return time.Duration(min(upperEnd(i), uint64(l.max.Load())))
 		}
 	}

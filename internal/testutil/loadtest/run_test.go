@@ -25,7 +25,7 @@ func TestCallsBeginWhenTheyAreDue(t *testing.T) {
 			time.Sleep(time.Second) // the next call doesn't wait
 		})
 		if len(starts) != 20 || dropped != 0 || time.Since(began) != 1190*time.Millisecond {
-			t.Errorf("%d calls, %d dropped, in %v", len(starts), dropped, time.Since(began))
+			t.Errorf("Run() made %d calls and dropped %d in %v, want 20 and 0 in 1.19s", len(starts), dropped, time.Since(began))
 		}
 	})
 }
@@ -35,7 +35,7 @@ func TestCallsAreDropped(t *testing.T) {
 		p := Plan{Rate: MaxRate, Keys: 1, Duration: time.Second}
 		dropped := Run(t.Context(), p, func(int64, time.Time) { time.Sleep(time.Minute) })
 		if dropped != p.Calls()-MaxCalls {
-			t.Errorf("%d of %d dropped", dropped, p.Calls())
+			t.Errorf("Run() dropped %d of %d calls, want %d", dropped, p.Calls(), p.Calls()-MaxCalls)
 		}
 	})
 }
@@ -47,7 +47,7 @@ func TestRunEndsWithItsContext(t *testing.T) {
 		began, calls := time.Now(), 0
 		Run(ctx, Plan{Rate: 100, Keys: 1, Duration: time.Minute}, func(int64, time.Time) { calls++ })
 		if calls != 6 || time.Since(began) != 55*time.Millisecond {
-			t.Errorf("%d calls in %v", calls, time.Since(began))
+			t.Errorf("Run() made %d calls in %v, want 6 in 55ms", calls, time.Since(began))
 		}
 	})
 }
@@ -72,7 +72,7 @@ func TestPlansAreBounded(t *testing.T) {
 		p := good
 		change(&p)
 		if err := p.Check(name); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v; want %q", p, err, want)
+			t.Errorf("%+v.Check() = %v, want an error containing %q", p, err, want)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestZipf(t *testing.T) {
 		}
 	}
 	if key := even.at(1); key != 3 {
-		t.Errorf("the last key is %d", key)
+		t.Errorf("at(1) = %d, want 3", key)
 	}
 	steep := NewZipf(3, 1) // 6/11, 3/11, 2/11
 	if got := steep.Share(0) / steep.Share(2); math.Abs(got-3) > 1e-9 {
@@ -93,7 +93,7 @@ func TestZipf(t *testing.T) {
 	}
 	for range 100 {
 		if k := steep.Key(); k < 0 || k > 2 {
-			t.Fatalf("key %d of 3", k)
+			t.Fatalf("Key() = %d, want 0 to 2", k)
 		}
 	}
 }
@@ -136,6 +136,6 @@ func TestLatencyMerge(t *testing.T) {
 	}
 	short.Merge(&received)
 	if short.Count() != 3 || short.Quantile(1) != 10 || short.Quantile(500) != 20 || short.Quantile(1000) != time.Hour {
-		t.Errorf("%d times, median %v, longest %v", short.Count(), short.Quantile(500), short.Quantile(1000))
+		t.Errorf("after Merge: count %d, median %v, maximum %v, minimum %v; want 3, 20ns, 1h, 10ns", short.Count(), short.Quantile(500), short.Quantile(1000), short.Quantile(1))
 	}
 }

@@ -33,7 +33,7 @@ func TestTakeover(t *testing.T) {
 		{250 * time.Millisecond, 20, 30, 4 * time.Second, true},
 	} {
 		if got, isPromised := Takeover(c.timeout, c.survivors, c.all, 0); got != c.want || isPromised != c.isPromised {
-			t.Errorf("%+v: got %v, %t", c, got, isPromised)
+			t.Errorf("Takeover(%+v) = %v, %t; want %v, %t", c, got, isPromised, c.want, c.isPromised)
 		}
 	}
 }
@@ -59,9 +59,9 @@ func TestBounds(t *testing.T) {
 
 func TestSum(t *testing.T) {
 	if got := Sum(1, 2); got != 3 {
-		t.Errorf("1 + 2 = %d", got)
+		t.Errorf("Sum(1, 2) = %d, want 3", got)
 	}
 	if got := Sum(1, Unbounded, Unbounded); got != Unbounded {
-		t.Errorf("a sum with Unbounded is %d", got)
+		t.Errorf("Sum(1, Unbounded, Unbounded) = %d, want Unbounded", got)
 	}
 }
