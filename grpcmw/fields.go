@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
-// Names in the metadata, in lower case as gRPC demands.
+// Metadata keys, in lower case as gRPC requires.
 const (
 	fieldPolicy     = "ratelimit-policy"
 	fieldLimit      = "ratelimit"
@@ -21,7 +21,7 @@ const (
 	fieldPushback   = "grpc-retry-pushback-ms" // gRFC A6
 )
 
-// fields returns the metadata about all limits of the call.
+// rateLimitMetadata returns the metadata that describes the call's limits to the client.
 func (req *request) fields() metadata.MD {
 	md := metadata.MD{}
 	for p := range req.Shown(nil) {
@@ -30,12 +30,12 @@ func (req *request) fields() metadata.MD {
 	return md
 }
 
-// addFields adds the fields about one limit. The limit that has denied the call comes first, or
-// else the limit with the fewest tokens left.
+// addFields adds the policy and the remaining tokens of p to md. In the resulting list, the limit
+// that denied the call comes first, or else the limit with the fewest tokens left.
 func (req *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(req.InForce(p)).String()}
 	d := p.State()
-	if d.BySlack { // this replica doesn't know the tokens that are left
+	if d.BySlack { // only the key's owner knows how many tokens remain
 		return
 	}
 	md[fieldLimit] = []string{ratelimitfields.Parse(md[fieldLimit]...).AddLimit(d).String()}
@@ -53,8 +53,8 @@ func (req *request) addDenial(md metadata.MD, longest *middleware.Part[*Call]) {
 	}
 }
 
-// pushback returns d in milliseconds, or -1 for no retry if d is too large for 32 bits or ends
-// after the deadline.
+// pushback formats d for grpc-retry-pushback-ms. It returns "-1", which forbids a retry, if the
+// milliseconds overflow an int32 or the wait would outlast the deadline.
 func pushback(ctx context.Context, d time.Duration) string {
 	ms := ratelimitfields.RoundUp(d, time.Millisecond)
 	deadline, hasDeadline := ctx.Deadline()

@@ -18,8 +18,9 @@ type Key interface {
 
 	Option
 
-	// describe says what the function reads. So the admin page can make a customer's key, and the
-	// log can tell of a rule that is used with two key functions.
+	// describe returns the key function with a description of its inputs. The admin page uses the
+	// description to compute a customer's key, and the middleware to warn about a rule with two key
+	// functions.
 	describe() middleware.Key[*Call]
 }
 
@@ -33,14 +34,14 @@ func (f KeyFunc) Key(c *Call) (string, error) { return f(c) }
 func (f KeyFunc) describe() middleware.Key[*Call] { return middleware.Func(f) }
 func (f KeyFunc) apply(_ *Limits, c *limit) error { return setKey(c, f) }
 
-// builtin is a Key of this package.
+// builtin implements Key for the key functions that this package provides.
 type builtin middleware.Key[*Call]
 
 func (k builtin) Key(c *Call) (string, error)     { return k.Of(c) }
 func (k builtin) describe() middleware.Key[*Call] { return middleware.Key[*Call](k) }
 func (k builtin) apply(_ *Limits, c *limit) error { return setKey(c, k) }
 
-// describe returns the description of a key, which is zero for nil.
+// describe returns key.describe(), or the zero value if key is nil.
 func describe(key Key) middleware.Key[*Call] {
 	if key == nil {
 		return middleware.Key[*Call]{}

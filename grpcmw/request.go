@@ -12,15 +12,15 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// request is a call or a message on its way through the limits. The request is also the context of
-// the handler.
+// request holds the rate limiting state of one call or message. It also serves as the handler's
+// context.
 type request struct {
 	middleware.Request[*Call]
 	limits *Limits
 }
 
-// admit charges the call under the limits. The error is the status for the client. If a limit has
-// denied the call, admit has set the trailer.
+// admit charges the call under the limits, or returns the status error for the client. If a limit
+// denies the call, admit also sets the trailer.
 func (req *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	ctx := c.Context
 	c.Context = req
@@ -42,20 +42,20 @@ func (req *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	return req.limits.service.refuse(c, why, req.deniedStatus(denial))
 }
 
-// finish settles the charges by the result of the handler, and frees the slots.
+// finish settles the charges according to the handler's result, and frees the slots.
 func (req *request) finish(err error, response any) {
-	defer req.Release() // also if the function of CostAfter panics
+	defer req.Release() // runs even if the CostAfter callback panics
 	if err != nil {
-		response = nil // not an interface with a nil pointer
+		// A failed handler may return a typed nil. Give CostAfter a plain nil.
+		response = nil
 	}
 	code := codeOf(err)
 	req.Settle(middleware.Outcome{Status: int(code), Failed: err != nil, Response: response, Unseen: req.isUnseen(err, code)})
 	req.SettleCost()
 }
 
-// isUnseen reports whether the result err may not tell how the handler's work has ended. A client
-// can cut a handler short, and an outer interceptor can make any status of a panic or of a plain
-// error.
+// isUnseen reports whether err may differ from the call's real outcome. A client can interrupt a
+// handler, and an outer interceptor can convert a panic or a plain error to any status.
 func (req *request) isUnseen(err error, code codes.Code) bool {
 	if req.Ended() != nil { // not even a success reaches the client
 		return true

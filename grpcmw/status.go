@@ -14,7 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
-// codeOf returns the code that the client gets after the result err of a handler.
+// codeOf returns the code that the client receives when a handler returns err.
 func codeOf(err error) codes.Code {
 	if s, ok := status.FromError(err); ok {
 		return s.Code()
@@ -68,7 +68,7 @@ func (req *request) deniedStatus(d *middleware.Denial) error {
 	return s.Err()
 }
 
-// quotaFailure names the rules and limits that have denied the call.
+// quotaFailure names the rules and limits that denied the call.
 func (req *request) quotaFailure() *errdetails.QuotaFailure {
 	f := &errdetails.QuotaFailure{}
 	for _, p := range req.Parts {

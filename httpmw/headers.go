@@ -15,8 +15,8 @@ const (
 	fieldRetryAfter = "Retry-After"
 )
 
-// fields sets the header fields for several decisions. It writes the lists once, in flush, because
-// parsing them again for each rule would take longer than the decisions.
+// headerWriter sets the rate limit headers for several decisions. It writes the list headers once,
+// in flush, because parsing them again for each rule would take longer than the decisions.
 type fields struct {
 	responses        *Responses
 	header           http.Header
@@ -26,14 +26,14 @@ type fields struct {
 // add sets the fields for a decision. List fields keep the elements of other rules.
 func (f *fields) add(rule *bucket.Rule, d *bucket.Decision) {
 	rs, h := f.responses, f.header
-	if rule.Mode() != bucket.Enforce || d.WouldDeny { // clients slow down by these fields
+	if rule.Mode() != bucket.Enforce || d.WouldDeny { // the headers would make clients slow down
 		return
 	}
 	if rs.Expose {
 		expose(h, rs.names())
 	}
 	f.addPolicy(rule)
-	if d.BySlack { // this replica doesn't know the tokens that are left
+	if d.BySlack { // only the key's owner knows how many tokens remain
 		return
 	}
 	switch rs.Draft {
@@ -63,7 +63,8 @@ func (f *fields) addPolicy(rule *bucket.Rule) {
 	}
 }
 
-// orPresent returns the list, or at first what other layers have put into the field.
+// listOrHeader returns list if it is non-nil. Otherwise it parses the named header, which other
+// layers may have set.
 func (f *fields) orPresent(list ratelimitfields.List, name string) ratelimitfields.List {
 	if list != nil {
 		return list
@@ -87,5 +88,5 @@ func setCount(h http.Header, name string, n int64) {
 	}
 }
 
-// seconds rounds up, so that a client waits long enough.
+// ceilSeconds returns d in seconds, rounded up so that a client waits long enough.
 func seconds(d time.Duration) int64 { return ratelimitfields.RoundUp(d, time.Second) }

@@ -33,7 +33,7 @@ const (
 	NoDraft
 )
 
-// draft6Fields returns the fields of Draft6 beside RateLimit-Policy.
+// draft6Fields returns the names of the Draft6 headers other than RateLimit-Policy.
 func draft6Fields() XFields {
 	return XFields{Limit: "RateLimit-Limit", Remaining: "RateLimit-Remaining", Reset: "RateLimit-Reset", Delta: true}
 }
@@ -87,8 +87,8 @@ func (x XFields) set(h http.Header, d *bucket.Decision) {
 	}
 }
 
-// nearestLine returns the place of the line with the fewest remaining tokens, or -1 if d has no
-// more. A denial replaces every line.
+// lowestRemainingLine returns the index of the header line with the fewest remaining tokens. It
+// returns -1 if d should replace all lines: d is a denial, or no line has fewer tokens than d.
 func nearestLine(lines []string, d *bucket.Decision) int {
 	nearest, fewest := -1, d.Remaining
 	for i, line := range lines {
@@ -99,8 +99,8 @@ func nearestLine(lines []string, d *bucket.Decision) int {
 	return nearest
 }
 
-// keepLine removes all lines of the fields except line i. A reverse proxy adds lines to present
-// fields.
+// keepLine reduces each named header to its line i. Headers can have several lines because a
+// reverse proxy appends to existing ones.
 func keepLine(h http.Header, i int, names ...string) {
 	for _, name := range names {
 		if lines := h.Values(name); len(lines) > 1 {
@@ -120,7 +120,7 @@ func untilReset(d *bucket.Decision) (reset time.Duration, known bool) {
 	return max(d.ResetAfter, d.RetryAfter), true
 }
 
-// unixSeconds returns the Unix time after d, rounded up.
+// unixSecondsAfter returns the Unix time of now plus d, rounded up to a second.
 func unixSeconds(d time.Duration) int64 {
 	now := time.Now()
 	s := now.Unix() + int64(d/time.Second)

@@ -11,7 +11,7 @@ import (
 )
 
 // setRetryAfter sets Retry-After (RFC 9110, section 10.2.3) to the time after wait, rounded up, in
-// seconds or as a date. A later time in the header stays.
+// seconds or as a date. If the header already holds a later time, it is left unchanged.
 func setRetryAfter(h http.Header, wait time.Duration, asDate bool) {
 	if present := h[fieldRetryAfter]; len(present) > 0 && isLater(present[0], wait) {
 		return
@@ -23,7 +23,7 @@ func setRetryAfter(h http.Header, wait time.Duration, asDate bool) {
 	}
 }
 
-// isLater reports whether a value of Retry-After is later than after d. An invalid value is not.
+// isLater reports whether a Retry-After value is valid and more than d in the future.
 func isLater(value string, d time.Duration) bool {
 	if s, err := strconv.ParseUint(value, 10, 63); err == nil {
 		return int64(s) > seconds(d)
@@ -57,7 +57,7 @@ func containsName(list, name string) bool {
 	return false
 }
 
-// names returns the names of all fields that responses may have.
+// headerNames returns the names of all rate limit headers that a response may carry.
 func (rs *Responses) names() []string {
 	names := []string{fieldRetryAfter}
 	switch rs.Draft {

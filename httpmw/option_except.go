@@ -31,8 +31,8 @@ func Except(mux *http.ServeMux, patterns ...string) Option {
 	})
 }
 
-// checkPattern reports a pattern without a route. A mux has no list of its patterns, so
-// checkPattern looks up requests that the pattern should match.
+// checkPattern returns an error unless pattern is registered with mux. A mux has no list of its
+// patterns, so checkPattern looks up requests that the pattern should match.
 func checkPattern(mux *http.ServeMux, pattern string) error {
 	if pattern == "" {
 		return nil
@@ -61,10 +61,10 @@ func checkPattern(mux *http.ServeMux, pattern string) error {
 	return fmt.Errorf("Except: no route has the pattern %q; register the routes first, and use the pattern exactly as registered", pattern)
 }
 
-// sample is a path segment that no route names.
+// sampleSegment is a path segment that no real pattern contains literally.
 const sample = "shoal-sample-7b0c"
 
-// samplePath returns a path that the path of a pattern matches.
+// samplePath fills in the wildcards of a pattern's path, so that the result matches the pattern.
 func samplePath(path string) string {
 	segments := strings.Split(path, "/")
 	for i, s := range segments {

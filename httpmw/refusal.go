@@ -22,7 +22,7 @@ type Refusal struct {
 	// the client.
 	Err error
 
-	violated  []string // the names of all limits that have denied the request
+	violated  []string // names of all limits that denied the request
 	penalized bool
 }
 
@@ -55,7 +55,7 @@ func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.D
 	}
 	req.setFields(w.Header(), d)
 	if d.Impossible {
-		w.Header().Del("Retry-After") // of another limit; no wait helps
+		w.Header().Del("Retry-After") // another limit may have set it, but waiting can't help
 	}
 	if log := req.limits.service.Log(); log.Enabled(req, slog.LevelDebug) {
 		log.DebugContext(req, "httpmw: denied", "rule", why.Rule, "limit", why.Decision.Limit.String(), "method", bounded.Text(r.Method), "route", r.Pattern)

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// form is the format of a refusal's body.
+// bodyFormat is the format of a refusal's body.
 type form int
 
-// The forms, the preferred first.
+// The body formats, in order of preference.
 const (
 	formProblem form = iota
 	formHTML
@@ -22,7 +22,7 @@ var contentTypes = [...]string{
 	formText:    "text/plain; charset=utf-8",
 }
 
-// mediaRanges lists the media ranges that include a form, the most specific first (RFC 9110,
+// mediaRanges lists the media ranges that match each format, the most specific first (RFC 9110,
 // section 12.5.1).
 var mediaRanges = [...][4]string{
 	formProblem: {"application/problem+json", "application/json", "application/*", "*/*"},
@@ -30,8 +30,8 @@ var mediaRanges = [...][4]string{
 	formText:    {"text/plain", "text/plain", "text/*", "*/*"},
 }
 
-// form returns the form with the highest weight in the request's header Accept. Among equal
-// weights, and if no form is accepted, the first form wins.
+// negotiateFormat returns the format with the highest weight in the request's Accept header. Ties
+// go to the earlier format. Without ByAccept, or if nothing matches, it returns formatProblem.
 func (rs *Responses) form(r *http.Request) form {
 	best := formProblem
 	if !rs.ByAccept {
@@ -46,15 +46,15 @@ func (rs *Responses) form(r *http.Request) form {
 	return best
 }
 
-// acceptance says how much a client wants a form.
+// acceptance is a client's preference for one format, from its Accept header.
 type acceptance struct {
-	weight int // in thousandths
-	rank   int // of the media range with this weight: 4 is the most specific, 0 stands for none
+	weight int // q value, in thousandths
+	rank   int // specificity of the matching media range, up to 4; 0 if none matched
 }
 
-// acceptedForms reads the header Accept. For each form, the most specific media range counts. Other
-// parameters and unreadable elements are ignored. No memory is allocated, since a client can send a
-// long header.
+// parseAccept parses the lines of an Accept header. For each format, the most specific media range
+// applies. Parameters other than q and malformed elements are ignored. It avoids allocations, since
+// a client can send a long header.
 func acceptedForms(lines []string) (accepted [len(mediaRanges)]acceptance) {
 	for _, line := range lines {
 		for element := range strings.SplitSeq(line, ",") {
@@ -77,7 +77,7 @@ func acceptedForms(lines []string) (accepted [len(mediaRanges)]acceptance) {
 	return accepted
 }
 
-// weightOf returns the weight in the parameters of a media range.
+// weightOf returns the q value among a media range's parameters, in thousandths.
 func weightOf(params string) int {
 	weight := 1000
 	for param := range strings.SplitSeq(params, ";") {

@@ -52,7 +52,7 @@ func newProblem(why Refusal) problem {
 	return p
 }
 
-// hideLimits removes the names of limits, which tell their numbers.
+// hideLimits removes the names of limits, because a name reveals the limit's rate.
 func (p *problem) hideLimits(why Refusal) {
 	p.Violated = nil
 	switch {
@@ -64,8 +64,8 @@ func (p *problem) hideLimits(why Refusal) {
 	}
 }
 
-// write answers the request with the problem. No cache may keep the answer. The answer has no text
-// from the request, so a client can't make the answer long.
+// write sends the problem as an uncacheable response. The response quotes nothing from the request,
+// so a client can't inflate it.
 func (p problem) write(w http.ResponseWriter, f form) {
 	body := p.body(f)
 	h := w.Header()

@@ -8,18 +8,18 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// request is an HTTP request on its way through the limits of one Wrap. It is also the context of
-// the handler.
+// request holds the rate limiting state of an HTTP request within one Wrap. It also serves as the
+// handler's context.
 type request struct {
 	middleware.Request[*http.Request]
 	limits *Limits
-	inner  *http.Request // the copy with this context, for key functions and the handler
+	inner  *http.Request // request copy with this context, for key functions and the handler
 
-	isStatusAtEnd bool // the response has begun, in a protocol that has the true status at the end
-	heldStatus    int  // of a response that has begun, but that an outer layer may still replace; or 0
+	isStatusAtEnd bool // an RPC response has begun, and its real status follows the body
+	heldStatus    int  // written status that an outer layer may still replace, or 0
 }
 
-// admit charges the request. If the result is false, admit has refused the request.
+// admit charges the request, and reports whether it may proceed. If not, admit writes the refusal.
 func (req *request) admit(w http.ResponseWriter, r *http.Request) bool {
 	req.inner = r.WithContext(req)
 	denial, err := req.Admit(r.Context(), req.limits.service, req.limits.limits, req.inner)
@@ -52,7 +52,7 @@ func statusOf(err error) int {
 func (req *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	response := &response{ResponseWriter: w, request: req, status: http.StatusOK}
 	returned := false
-	defer req.release(response) // also if the function of CostAfter panics
+	defer req.release(response) // runs even if the CostAfter callback panics
 	defer func() {
 		req.end(response, returned)
 		req.SettleCost()
@@ -96,7 +96,7 @@ func (req *request) hijacked(h http.Header) {
 	req.Settle(unseen(http.StatusSwitchingProtocols, h))
 }
 
-// end settles the charges that are still open when the handler has returned or panicked.
+// end settles any remaining charges after the handler returns or panics.
 func (req *request) end(w *response, returned bool) {
 	h := w.Header()
 	switch {
@@ -117,15 +117,17 @@ func (req *request) end(w *response, returned bool) {
 	}
 }
 
-// isOutcomeOpen reports whether beginResponse has left the charges for the end.
+// isSettlementDeferred reports whether beginResponse postponed settling the charges until the
+// handler returns.
 func (req *request) isOutcomeOpen() bool { return req.isStatusAtEnd || req.heldStatus != 0 }
 
 // statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
 const statusClientClosed = 499
 
-// outcome returns the outcome for a status that the handler has written. A client can cut a handler
-// short, by hanging up or by a timeout in a header. The resulting error says nothing about the work
-// so far. And once the context has ended, not even a success reaches the client.
+// outcome returns the Outcome for a status that the handler wrote. It is marked Unseen if the
+// client may have interrupted the handler, by hanging up or with a timeout header: the resulting
+// error says nothing about the work done so far. Once the context has ended, not even a success
+// reaches the client.
 func (req *request) outcome(status int, h http.Header) middleware.Outcome {
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || req.Ended() != nil}
@@ -141,7 +143,7 @@ func (req *request) rpcOutcome(h http.Header) middleware.Outcome {
 	return req.outcome(status, h)
 }
 
-// unseen returns the outcome for a status that is only assumed.
+// unseenOutcome returns an Outcome whose status is assumed rather than observed.
 func unseen(status int, h http.Header) middleware.Outcome {
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: true}
 }
@@ -150,9 +152,9 @@ const fiberRemedy = "with Fiber, use the native middleware in docs/http.md#fiber
 
 // release frees the slots at the end of the request.
 func (req *request) release(w *response) {
-	// The middleware adaptor of Fiber calls the true handler only after the middleware has returned
-	// without a response. Nothing reliably tells when such a request ends, so a slot that was kept
-	// could stay taken for ever.
+	// Fiber's middleware adaptor calls the real handler only after the middleware returns without a
+	// response. There is no reliable signal for the end of such a request, so warn and release the
+	// slots now rather than leak them.
 	_, isFastHTTP := req.Outermost().(interface{ SetUserValue(key, value any) })
 	if isFastHTTP && !w.committed {
 		req.WarnEarlyRelease(fiberRemedy)
@@ -169,9 +171,8 @@ func (req *request) setFields(h http.Header, denial *middleware.Denial) {
 	f.flush()
 }
 
-// passBack copies what a handler finds out about a request, as if there were only one copy of the
-// request: the pattern is for the logger of an outer layer, and http.Server removes the temporary
-// files of a form.
+// copyBack copies to r the fields that the handler set on inner. An outer logger needs the pattern,
+// and http.Server needs the multipart form to remove its temporary files.
 func passBack(r, inner *http.Request) {
 	if inner.Pattern != r.Pattern {
 		r.Pattern = inner.Pattern
@@ -181,9 +182,9 @@ func passBack(r, inner *http.Request) {
 	}
 }
 
-// passBackBody keeps the body for the users of r, after a key function has read the body of inner.
-// Such a function parses the form, or replaces the body by a copy. Only changes are written,
-// because other goroutines may read r.
+// copyBackBody copies the parsed form or the replaced body from inner to r, so that r stays usable
+// after a key function consumed the body. It writes to r only after a change, because other
+// goroutines may read r.
 func passBackBody(r, inner *http.Request) {
 	parsedForm := r.PostForm == nil && inner.PostForm != nil
 	if parsedForm || r.MultipartForm != inner.MultipartForm {
@@ -194,7 +195,7 @@ func passBackBody(r, inner *http.Request) {
 	}
 }
 
-// isSameBody is a == b, but false for types whose comparison panics.
+// isSameBody reports whether a == b. It returns false if their dynamic type isn't comparable.
 func isSameBody(a, b io.ReadCloser) (same bool) {
 	defer func() { _ = recover() }()
 	return a == b

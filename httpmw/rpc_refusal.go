@@ -40,9 +40,9 @@ func rpcCode(status int) (number int, name string) {
 	return 3, "invalid_argument"
 }
 
-// clientProtocol returns the protocol of a request. A refusal in most protocols has the HTTP status
-// 200, so the request must really be a call: a proxy that asks for permission with a client's
-// headers uses GET.
+// clientProtocol returns the protocol in which to refuse r. Most RPC protocols send errors with
+// HTTP status 200, so they are recognized only for POST. A forward-auth proxy sends the client's
+// headers with GET, and would take a 200 as permission.
 func clientProtocol(r *http.Request) protocol {
 	isConnectGet := r.Method == http.MethodGet && r.URL != nil && r.URL.Query().Get("connect") == "v1"
 	if isConnectGet {

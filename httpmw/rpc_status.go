@@ -45,8 +45,8 @@ func protocolOf(h http.Header) protocol {
 	return plainHTTP
 }
 
-// rpcStatuses has the HTTP status of a unary call in Connect for each code of gRPC, from OK to
-// UNAUTHENTICATED.
+// rpcStatuses maps each gRPC code, from OK to UNAUTHENTICATED, to the HTTP status that Connect uses
+// for unary calls.
 var rpcStatuses = [...]int{200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401}
 
 // grpcStatus returns the HTTP status that stands for Grpc-Status. h is the header after the handler

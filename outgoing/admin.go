@@ -6,11 +6,11 @@ import (
 	"github.com/shoal-dev/shoal/internal/killswitch"
 )
 
-// registered returns the limits with rules that the kill switch spares. It lists them for the admin
-// page, where an operator can switch each by its name.
+// register returns a copy of l whose rules are exempt from the kill switch. It also adds the rules
+// to the catalog, so that an operator can override each by name on the admin page.
 func (l limits) registered() limits {
 	register := func(rule *bucket.Rule) *bucket.Rule {
-		if rule == nil || rule.Name() == "" { // the limiter reports the zero Rule
+		if rule == nil || rule.Name() == "" { // the limiter returns an error for the zero Rule
 			return rule
 		}
 		rule = killswitch.Outgoing(rule)
@@ -21,7 +21,8 @@ func (l limits) registered() limits {
 	return l
 }
 
-// providerKey lets an operator look up the key of a call.
+// providerKeySource describes the key of outgoing calls, so that an operator can look up a provider
+// on the admin page.
 func providerKey() catalog.Source {
 	const field = "provider"
 	key := func(v catalog.Values) (string, error) { return v[field], nil }

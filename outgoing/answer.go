@@ -2,13 +2,13 @@ package outgoing
 
 import "time"
 
-// answer is the result of one try.
+// answer is the result of one attempt to send a call.
 type answer struct {
 	outcome outcome
 	pause   time.Duration // how long the provider asked to wait, or 0
 }
 
-// outcome says how far a try got, and so what it costs.
+// outcome records how far an attempt got, which determines the refunds.
 type outcome int
 
 const (

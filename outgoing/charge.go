@@ -9,11 +9,11 @@ import (
 )
 
 // A call can wait in only one queue at a time. If the second one refuses it, its turn in the first
-// may stay unused, and keep others waiting. So a call does what Node.TakeAll does: it looks at both
+// may stay unused, and keep others waiting. So a call does what Node.TakeAll does: it peeks at both
 // rules, and begins with the scarcer.
 
-// charge waits for the tokens, and for the turn as a request. No wait may follow that turn, which
-// is the stricter pace, or requests would go out in a bunch.
+// charge waits for the call's tokens under Rule, and for its turn under Requests. Requests sets the
+// stricter pace, so no wait may follow that turn, or requests would be sent in a burst.
 func (c *call) charge(ctx context.Context) error {
 	if c.requests == nil {
 		return c.waitForTokens(ctx)
@@ -46,8 +46,7 @@ func (c *call) chargeTokensFirst(ctx context.Context) error {
 	return err
 }
 
-// areRequestsScarcer reports whether the call is more likely to lack its turn as a request than its
-// tokens.
+// areRequestsScarcer reports whether Requests is more likely than Rule to deny the call.
 func (c *call) areRequestsScarcer(ctx context.Context) bool {
 	requests, left := c.peek(ctx, c.requests, 1), time.Until(c.deadline)
 	if requests.RetryAfter > left {
@@ -57,8 +56,8 @@ func (c *call) areRequestsScarcer(ctx context.Context) bool {
 	return passesNow(tokens) && estimateCalls(requests, 1, left) < estimateCalls(tokens, c.cost, left)
 }
 
-// peek returns the decision that a charge would get now. After an error that is a denial, and Wait
-// gets the error too.
+// peek returns the decision that a charge would get now. An error is treated as a denial; the
+// following Wait reports it.
 func (c *call) peek(ctx context.Context, rule *bucket.Rule, tokens int64) bucket.Decision {
 	d, _ := c.limiter.Peek(ctx, rule, c.key, tokens)
 	return d
@@ -66,13 +65,14 @@ func (c *call) peek(ctx context.Context, rule *bucket.Rule, tokens int64) bucket
 
 func passesNow(d bucket.Decision) bool { return d.Allowed && d.Delay == 0 }
 
-// estimateCalls estimates from a look how many calls with a cost can pass in the time left.
+// estimateCalls estimates, from the result of a Peek, how many calls of the given cost can pass in
+// the time left.
 func estimateCalls(d bucket.Decision, cost int64, left time.Duration) float64 {
 	if cost == 0 {
 		return math.Inf(1)
 	}
 	refill := float64(d.Limit.Count) * float64(left-d.RetryAfter-d.Delay) / float64(d.Limit.Per)
-	if d.Limit.Algorithm == bucket.LeakyBucket { // what remains there are places in the queue
+	if d.Limit.Algorithm == bucket.LeakyBucket { // Remaining counts free queue positions here
 		return refill / float64(cost)
 	}
 	return (float64(d.Remaining) + refill) / float64(cost)

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// connectionTrace notes whether a request has got a connection. Its error doesn't always tell: a
-// timeout looks the same while connecting and while the provider works.
+// connectionTrace records whether a request obtained a connection. The request's error doesn't
+// always show that: a timeout looks the same while connecting and while the provider works.
 type connectionTrace struct{ sought, got atomic.Bool }
 
 // attach returns a copy of r that reports to t.

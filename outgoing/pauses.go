@@ -6,18 +6,19 @@ import (
 	"time"
 )
 
-// maxPauses bounds the keys in pauses. The pause of a further key holds back only the call that was
-// refused.
+// maxPauses bounds the number of keys in a pauseTable. Beyond that, an unconfirmed pause delays
+// only the call that was refused.
 const maxPauses = 1024
 
-// pauses holds the pauses that a key's owner may not know of, because their block is under way or
-// has failed. The zero value is ready for use.
+// pauseTable holds the pauses that a key's owner may not know of, because the Block call is in
+// flight or failed. The zero value is ready for use.
 type pauses struct {
 	mu   sync.Mutex
-	ends map[string]time.Time // by key
+	ends map[string]time.Time // end of each key's pause
 }
 
-// add notes a pause. Of two pauses the longer one stays. Call remove when the pause is confirmed.
+// add records that key is paused until end, unless it is already paused for longer. Call remove
+// once the key's owner has confirmed the pause.
 func (p *pauses) add(key string, end time.Time) (remove func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,7 +43,7 @@ func (p *pauses) add(key string, end time.Time) (remove func()) {
 	}
 }
 
-// end returns the end of the key's pause, which may be over, or the zero Time.
+// end returns when the key's pause ends, possibly in the past, or the zero Time if there is none.
 func (p *pauses) end(key string) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -54,10 +54,11 @@ func RetryAfter(r *http.Response) time.Duration {
 	return 0
 }
 
-// untilReset returns the time until the provider has tokens again, by the fields about its limits,
-// or 0.
+// untilReset returns the time until the provider has tokens again, according to its rate limit
+// headers, or 0.
 func untilReset(r *http.Response) time.Duration {
-	if r.Header.Get("RateLimit") != "" { // the older fields often have the time until all tokens are back
+	// Prefer RateLimit, because the older headers often give the time until all tokens are back.
+	if r.Header.Get("RateLimit") != "" {
 		return max(rateLimitField(r.Header), rateLimitDictionary(r.Header))
 	}
 	return max(
@@ -77,7 +78,7 @@ func mayBeRefusal(r *http.Response) bool {
 	return false
 }
 
-// retryAfterField returns the time in Retry-After-Ms or Retry-After, or 0.
+// parseRetryAfter returns the time in Retry-After-Ms or Retry-After, or 0.
 func retryAfterField(h http.Header) time.Duration {
 	if ms, ok := parseNumber(h.Get("Retry-After-Ms")); ok {
 		return seconds(ms / 1000)
@@ -92,7 +93,7 @@ func retryAfterField(h http.Header) time.Duration {
 	return 0
 }
 
-// resetField returns the time in the field prefix+"Reset" if no tokens remain, or else 0.
+// parseReset returns the time in the header prefix+"Reset" if no tokens remain, or else 0.
 func resetField(r *http.Response, prefix string) time.Duration {
 	h := r.Header
 	isUsedUp := r.StatusCode == http.StatusTooManyRequests
@@ -109,9 +110,10 @@ func resetField(r *http.Response, prefix string) time.Duration {
 	return until(reset, h)
 }
 
-// until reads a number as seconds, or as a Unix time in seconds or milliseconds.
+// delayFromNumber converts reset to a delay. reset is a number of seconds, or a Unix time in
+// seconds or milliseconds.
 func until(reset float64, h http.Header) time.Duration {
-	// No provider asks for a pause of 30 years, so the size of the number tells its meaning.
+	// No provider asks for a pause of 30 years, so the magnitude identifies the format.
 	now := float64(providerTime(h).UnixMilli()) / 1000
 	switch {
 	case reset > 9e11:
@@ -122,7 +124,8 @@ func until(reset float64, h http.Header) time.Duration {
 	return seconds(reset)
 }
 
-// refillField returns the time until OpenAI's limit on a unit is full, if it is used up, or else 0.
+// parseOpenAIReset returns the time until OpenAI's limit on unit ("Requests" or "Tokens") is
+// refilled, or 0 if that limit isn't exhausted.
 func refillField(r *http.Response, unit string) time.Duration {
 	if r.StatusCode != http.StatusTooManyRequests || r.Header.Get("X-RateLimit-Remaining-"+unit) != "0" {
 		return 0
@@ -142,11 +145,11 @@ func providerTime(h http.Header) time.Time {
 	return time.Now()
 }
 
-// quoted is a string of a structured field (RFC 9651, section 3.3.3).
+// quotedString matches a string in a structured field (RFC 9651, section 3.3.3).
 var quoted = regexp.MustCompile(`"(?:\\.|[^"\\])*"`)
 
-// rateLimitField returns the time until all limits in the field RateLimit have tokens, or 0 if they
-// have now.
+// parseRateLimitList returns the longest wait among the exhausted limits in the RateLimit header,
+// or 0 if none is exhausted.
 func rateLimitField(h http.Header) (longest time.Duration) {
 	list := quoted.ReplaceAllLiteralString(strings.Join(h.Values("RateLimit"), ","), "")
 	for limit := range strings.SplitSeq(list, ",") {
@@ -158,7 +161,8 @@ func rateLimitField(h http.Header) (longest time.Duration) {
 	return longest
 }
 
-// rateLimitDictionary is rateLimitField for the older syntax, "limit=100, remaining=0, reset=50".
+// parseRateLimitDictionary returns the wait in a RateLimit header with the older syntax,
+// "limit=100, remaining=0, reset=50", or 0 if tokens remain.
 func rateLimitDictionary(h http.Header) time.Duration {
 	members := parsePairs(strings.Join(h.Values("RateLimit"), ","), ",")
 	if s, ok := parseNumber(members["reset"]); ok && members["remaining"] == "0" {
@@ -179,8 +183,8 @@ func parsePairs(list, separator string) map[string]string {
 
 func isFromGitHub(r *http.Response) bool { return r.Header.Get("X-GitHub-Request-Id") != "" }
 
-// isSecondaryLimit tells GitHub's refusals for too many requests at once from those for a missing
-// permission.
+// isSecondaryLimit reports whether r is a refusal under GitHub's secondary rate limit, rather than
+// for a missing permission. It reads the start of the body, and puts it back for the caller.
 func isSecondaryLimit(r *http.Response) bool {
 	looksLikeGitHub := isFromGitHub(r) || r.Header.Get("X-RateLimit-Remaining") != ""
 	if !looksLikeGitHub || r.Body == nil {
@@ -212,7 +216,8 @@ func parseNumber(s string) (n float64, ok bool) {
 	return n, true
 }
 
-// seconds converts a provider's time to a pause, which is above 0 and at most a year.
+// pauseFromSeconds converts s seconds to a pause of at most a year. A zero or negative value
+// becomes one second.
 func seconds(s float64) time.Duration {
 	const year = 365 * 24 * 3600
 	d := time.Duration(min(max(0, s), year) * float64(time.Second))

@@ -48,7 +48,7 @@ type settlement struct {
 	receipt bucket.Receipt
 }
 
-// settlementOf returns the settlement of ctx, or one that nobody reads.
+// settlementOf returns the settlement stored in ctx, or a throwaway one if there is none.
 func settlementOf(ctx context.Context) *settlement {
 	if s, ok := ctx.Value(settlementKey{}).(*settlement); ok {
 		return s

@@ -67,8 +67,9 @@ func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *ht
 	}
 }
 
-// enter returns the gin.Context of r, with r as its request until restore is called. So a form that
-// a function parses ends up in the copy of the request that httpmw passes on to the handler.
+// swapRequest returns the gin.Context of r, and sets its Request to r until restore is called. If
+// the user's function parses the form, the result is thus stored in r, the copy that httpmw passes
+// to the handler.
 func enter(r *http.Request) (c *gin.Context, restore func()) {
 	c = contextOf(r).gin
 	previous := c.Request

@@ -9,18 +9,18 @@ import (
 	"github.com/gin-gonic/gin"
 )
 
-// writer joins two contracts. In net/http the first status is final, so httpmw settles the charges
-// in WriteHeader. In gin a status can change until the response begins. So writer keeps the status
-// from httpmw until then: otherwise c.Status(200) followed by c.JSON(401, ...) would be a free
-// guess.
+// writer adapts gin's ResponseWriter to httpmw. In net/http the first status is final, so httpmw
+// settles the charges in WriteHeader. In gin the status can change until the response begins, so
+// writer withholds it from httpmw until then. Otherwise c.Status(200) followed by c.JSON(401, ...)
+// would be a free password guess.
 type writer struct {
 	gin.ResponseWriter
-	limits    http.ResponseWriter // of httpmw; it writes to ResponseWriter
+	limits    http.ResponseWriter // httpmw's wrapper around ResponseWriter
 	statusSet bool
 	committed bool
 }
 
-// commit tells httpmw the status, once.
+// commit passes the status to httpmw. Only the first call has an effect.
 func (w *writer) commit() {
 	if !w.committed {
 		w.committed = true
@@ -28,7 +28,8 @@ func (w *writer) commit() {
 	}
 }
 
-// hasOutcome reports whether the present status is the result of the handlers, which have returned.
+// hasOutcome reports whether the current status is the handlers' final result. Call it after the
+// handlers return.
 func (w *writer) hasOutcome(c *gin.Context) bool {
 	if w.Written() {
 		return true
@@ -73,5 +74,5 @@ func (w *writer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (w *writer) Unwrap() http.ResponseWriter { return w.limits }

@@ -1,6 +1,6 @@
-// Package catalog lists the limits that httpmw and grpcmw have made on one node: their rules, and
-// where their keys come from. The middlewares use the list to find limits that share buckets by
-// accident, and the admin page uses it to make a customer's key as the route does.
+// Package catalog lists the limits that the middlewares have registered on one node: their rules,
+// and where their keys come from. The middlewares use the list to find limits that share buckets by
+// accident, and the admin page uses it to compute a customer's key as the route does.
 package catalog
 
 import (
@@ -10,7 +10,8 @@ import (
 )
 
 // maxNames bounds the number of rule names in a Catalog, and maxVariants the number of entries for
-// one name. A service with more of them makes its limits dynamically; further ones aren't listed.
+// one name. The bounds protect against services that create limits dynamically. Excess entries are
+// dropped.
 const (
 	maxNames    = 1000
 	maxVariants = 16
@@ -18,30 +19,30 @@ const (
 
 // Source describes a key function.
 type Source struct {
-	// Text is the same for functions that make the same keys, for example "hashed(header
-	// X-Api-Key)".
+	// Text describes the function, for example "hashed(header X-Api-Key)". Functions that produce
+	// the same keys have the same Text.
 	Text string
 	// Fields names the parts of a request that the function reads, for example "header X-Api-Key".
 	Fields []string
-	// Key returns the key of a request with these values.
+	// Key computes the key that a request with the given field values would have.
 	Key func(Values) (string, error)
 }
 
-// FuncPrefix begins the name of a field that stands for a function of the service. The name of the
-// function follows.
+// FuncPrefix marks a field in Source.Fields as the result of a user-defined key function. The
+// function's name follows the prefix.
 const FuncPrefix = "result of "
 
-// Values has the parts of a request as a person types them, by the names in Source.Fields.
+// Values maps the names in Source.Fields to the values that an operator entered.
 type Values map[string]string
 
-// Rule is *bucket.Rule. Package bucket imports this package, for its interface Limiter.
+// Rule stands in for *bucket.Rule, to avoid an import cycle: bucket.Limiter embeds Holder.
 type Rule interface {
 	comparable
 	Name() string
 	Plan() string
 }
 
-// Entry is a limit of a middleware.
+// Entry describes one registered limit: its rule and its key function.
 type Entry[R Rule] struct {
 	Rule   R // nil if a function chooses the rule for each request
 	Source Source
@@ -53,7 +54,7 @@ type Entry[R Rule] struct {
 // methods of the limiter.
 type Catalog[R Rule] struct {
 	mu      sync.RWMutex
-	entries map[string][]Entry[R] // by the name of the rule, or "" without a rule
+	entries map[string][]Entry[R] // keyed by rule name, or by "" for entries without a rule
 }
 
 // Holder is a Catalog, or a type that embeds one. A bucket.Limiter is a Holder, and so are its

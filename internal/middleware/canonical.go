@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// HeaderKey returns the key for the value of a header. It is the same for all spellings that a
-// server takes for one value. The case of name doesn't matter. Basic credentials with invalid
-// base64 have no key.
+// HeaderKey returns the canonical key for a header value, so that all spellings that a server
+// treats as equal share a bucket. name is case-insensitive. For Basic credentials with invalid
+// base64, it returns "".
 func HeaderKey(name, value string) string {
 	is := func(other string) bool { return strings.EqualFold(name, other) }
 	value = strings.TrimSpace(value)
@@ -26,8 +26,8 @@ func HeaderKey(name, value string) string {
 	return withoutSignature(value)
 }
 
-// credentials returns a value of Authorization with a scheme such as "Basic", and one space after
-// it. The case of a scheme and the number of spaces mean nothing (RFC 9110, section 11.4).
+// canonicalCredentials normalizes an Authorization value to a capitalized scheme, one space and the
+// rest. Servers ignore the scheme's case and the number of spaces (RFC 9110, section 11.4).
 func credentials(value string) string {
 	scheme, rest := CutScheme(value)
 	if rest == "" { // an API key without a scheme
@@ -39,8 +39,9 @@ func credentials(value string) string {
 	return strings.ToUpper(scheme[:1]) + strings.ToLower(scheme[1:]) + " " + rest
 }
 
-// basicCredentials encodes a login again, because decoders ignore the spare bits of the last
-// character. It returns "" for invalid base64, which each lenient server reads in its own way.
+// basicCredentials re-encodes a login in canonical base64, because decoders ignore the spare bits
+// of the last character. It returns "" for invalid base64, which each lenient server reads in its
+// own way.
 func basicCredentials(encoded string) string {
 	login, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	if err != nil {
@@ -49,7 +50,7 @@ func basicCredentials(encoded string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString(login)
 }
 
-// afterBearer returns the text after the scheme Bearer, or "".
+// bearerToken returns the token in an Authorization value, or "" if the scheme isn't Bearer.
 func afterBearer(value string) string {
 	if scheme, token := CutScheme(value); strings.EqualFold(scheme, "Bearer") {
 		return token
@@ -67,8 +68,8 @@ func CutScheme(value string) (scheme, rest string) {
 	return value[:end], trim(value[end:])
 }
 
-// hostName returns a host in lower case, without its port and a final dot. A client can vary all
-// three.
+// hostName returns a host in lower case, without port or trailing dot, so that a client can't get
+// new buckets by varying the spelling.
 func hostName(value string) string {
 	if host, _, err := net.SplitHostPort(value); err == nil {
 		value = host
@@ -76,8 +77,8 @@ func hostName(value string) string {
 	return strings.ToLower(strings.Trim(value, "[]."))
 }
 
-// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Other texts stay the
-// same.
+// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Any other text is
+// returned unchanged.
 func withoutSignature(text string) string {
 	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
 		return text[:strings.LastIndexByte(text, '.')]
@@ -87,7 +88,6 @@ func withoutSignature(text string) string {
 
 func trim(s string) string { return strings.TrimFunc(s, isPadding) }
 
-// isPadding reports whether some server ignores a character around credentials. That is more than
-// RFC 9110 allows: the white space of Unicode and of JavaScript, and that of Latin-1, which isn't
-// UTF-8.
+// isPadding reports whether some servers ignore r around credentials. It accepts more than RFC 9110
+// does: Unicode and JavaScript white space, and invalid UTF-8, which may be Latin-1 white space.
 func isPadding(r rune) bool { return unicode.IsSpace(r) || r == '\uFEFF' || r == utf8.RuneError }

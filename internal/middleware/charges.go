@@ -9,45 +9,46 @@ import (
 	"github.com/shoal-dev/shoal/internal/spent"
 )
 
-// RemoteCharge is a part of a request that another program serves: a proxy, or a caller of the JSON
-// API.
+// RemoteCharge is one charge for a request that another program serves, such as a proxy or a caller
+// of the JSON API.
 type RemoteCharge struct {
-	Rule   *bucket.Rule // not a concurrency limit, because nobody tells when the request ends
+	Rule   *bucket.Rule // must not be a concurrency limit: the request's end is never reported
 	Key    string
-	Tokens int64 // at least 0, unless the cost has arisen
+	Tokens int64 // may be negative only if Timing is Incurred
 	Timing Timing
 }
 
-// Timing says when the cost of a RemoteCharge arises.
+// Timing specifies when the cost of a RemoteCharge is incurred.
 type Timing int
 
 const (
-	// InAdvance is a cost that the request asks for. It is charged only if all limits allow the
-	// request.
+	// InAdvance is the cost of work that is yet to be done. It is charged only if all limits allow
+	// the request.
 	InAdvance Timing = iota
 	// Later is a cost that isn't known yet. The request passes if a token is left, and is charged
 	// nothing.
 	Later
-	// Incurred is the cost of work that is done. It is charged in any case, and denied if it leaves a
-	// debt. A negative cost gives tokens back, and is never denied.
+	// Incurred is the cost of work already done. It is always charged, and the decision is a denial
+	// if the charge leaves a debt. A negative cost returns tokens, and is never denied.
 	Incurred
 )
 
 // Waiter says who waits for the turn of a request under a leaky bucket.
 type Waiter int
 
-// The waiters.
+// The values of Waiter.
 const (
-	WaitHere    Waiter = iota // Admit returns at the turn
-	CallerWaits               // the caller passes Delay on
-	NobodyWaits               // a request is denied unless its turn is now
+	WaitHere    Waiter = iota // Admit blocks until the request's turn
+	CallerWaits               // Admit returns at once, and the caller forwards Delay
+	NobodyWaits               // a request that would have to wait is denied
 )
 
-// Remote is a request that another program serves. Its Parts have the order of its charges.
+// RemoteRequest is a request that another program serves. Parts[i] corresponds to the i-th
+// RemoteCharge.
 type Remote = Request[struct{}]
 
-// Admit is Request.Admit for a request that another program serves. As in TakeAll, each charge
-// counts, also if another one has the same rule and key.
+// Admit charges a request that another program serves, and returns the request with its denial, if
+// any. As in TakeAll, every charge applies, even if another one has the same rule and key.
 func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*Remote, *Denial, error) {
 	req := &Remote{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
@@ -58,30 +59,31 @@ func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Wait
 	return req, denial, err
 }
 
-// Cancel gives back the charges of an admitted request that was refused after all.
+// Cancel refunds an admitted request that the caller then refused.
 func (req *Request[R]) Cancel() { req.rollback() }
 
-// Peek is that of the limiter, for the key of a client.
+// Peek escapes a client-supplied key, and calls the limiter's Peek.
 func (s *Service) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return s.limiter.Peek(ctx, rule, spent.Escape(key), tokens)
 }
 
-// Adjust is that of the limiter, for the key of a client.
+// Adjust escapes a client-supplied key, and calls the limiter's Adjust.
 func (s *Service) Adjust(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	return s.limiter.Adjust(ctx, rule, spent.Escape(key), tokens)
 }
 
-// Usage is that of the limiter, for the key of a client.
+// Usage escapes a client-supplied key, and calls the limiter's Usage.
 func (s *Service) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
 	return s.limiter.Usage(ctx, rule, spent.Escape(key))
 }
 
-// Reset is that of the limiter, for the key of a client.
+// Reset escapes a client-supplied key, and calls the limiter's Reset.
 func (s *Service) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	return s.limiter.Reset(ctx, rule, spent.Escape(key))
 }
 
-// chargeIncurred decides the parts whose costs have arisen. A denial of one doesn't spare the others.
+// chargeIncurred charges, in parallel, all parts for work already done. Each part is charged even
+// if another is denied.
 func (req *Request[R]) chargeIncurred() error {
 	var calls []func()
 	var errs []error
@@ -99,14 +101,14 @@ func (req *Request[R]) chargeIncurred() error {
 	return errors.Join(errs...)
 }
 
-// chargeForGood charges the cost of p that has arisen. The decision has no receipt, so nothing
-// gives the cost back.
+// chargeIrrevocably charges the cost that p has already incurred. The decision carries no receipt,
+// so a rollback can't refund it.
 func (req *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 	if p.tokens < 0 {
 		return req.giveTokensBack(p), nil
 	}
 	limiter, rule := req.service.limiter, req.InForce(p)
-	if rule.Mode() == bucket.Shadow { // it doesn't count the requests that it would have denied
+	if rule.Mode() == bucket.Shadow { // shadow mode doesn't charge requests that it would deny
 		if d, err := limiter.Peek(req.Context, p.Rule, p.Key, 1); err == nil && d.WouldDeny {
 			return d, nil
 		}
@@ -120,8 +122,8 @@ func (req *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 	return limiter.Peek(req.Context, p.Rule, p.Key, 0)
 }
 
-// giveTokensBack has no error, because the node keeps trying, and the other parts still need their
-// decisions.
+// creditTokens applies the negative cost of p. On failure it returns a degraded admission rather
+// than an error, because the node keeps retrying, and the other parts still need their decisions.
 func (req *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens)
 	if err != nil {
@@ -131,7 +133,8 @@ func (req *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 	return d
 }
 
-// fillLog charges as many of the tokens as a rule without debts has room for.
+// chargeAtMost charges as many of the tokens as are available, and warns if that isn't all of them.
+// It is used for sliding logs, which can't go into debt.
 func (req *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error) {
 	d, err := req.service.limiter.TakeAtMost(context.WithoutCancel(req.Context), p.Rule, p.Key, tokens)
 	if err == nil && d.Receipt.Tokens() < tokens {
@@ -142,7 +145,7 @@ func (req *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error
 	return d, err
 }
 
-// canOwe reports whether all limits of a rule can have a debt.
+// supportsDebt reports whether all limits of a rule can go into debt.
 func canOwe(rule *bucket.Rule) bool {
 	return !slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// decide decides the parts, up to the first denial. First come the questions that need no refund if
-// another limit denies the request. Last come the limits under which the request waits.
+// decide asks the limiter about each part, and stops at the first denial. Calls that need no refund
+// if another limit denies the request come first. Limits that make the request wait come last.
 func (req *Request[R]) decide() error {
 	for _, step := range []func() error{req.chargeIncurred, req.decideLastDenied, req.peekAndAcquire, req.take, req.waitForTokens} {
 		if err := step(); err != nil {
@@ -24,8 +24,7 @@ func (req *Request[R]) decide() error {
 	return nil
 }
 
-// peekAndAcquire decides the penalties, the limits with PeekFirst and the limits on running
-// requests.
+// peekAndAcquire decides the penalties, the limits with PeekFirst and the concurrency limits.
 func (req *Request[R]) peekAndAcquire() error {
 	for _, p := range req.Parts {
 		var err error
@@ -45,28 +44,28 @@ func (req *Request[R]) peekAndAcquire() error {
 	return nil
 }
 
-// precedesTake reports whether peekAndAcquire decides p.
+// isPeekOrAcquire reports whether p is decided by Peek or Acquire, before any tokens are taken.
 func (p *Part[R]) precedesTake() bool {
 	return p.Limit.IsPenalty || p.Limit.PeekFirst || isConcurrent(p.Rule)
 }
 
-// peek reports whether a token is left for p, and charges none.
+// peek checks whether a token is left for p, without charging it.
 func (req *Request[R]) peek(p *Part[R]) (bucket.Decision, error) {
 	limiter := req.service.limiter
 	d, err := limiter.Peek(req.Context, p.Rule, p.Key, 1)
 	if err != nil || d.Allowed || len(p.Rule.Penalties()) == 0 {
 		return d, err
 	}
-	// Only the denial of a Take counts for the penalties of the rule.
+	// Repeat the call as a Take, because a denied Peek doesn't count toward the rule's penalties.
 	d, err = limiter.Take(req.Context, p.Rule, p.Key, 1)
-	if err == nil && d.Allowed { // a token has come back between the two calls
-		_ = limiter.Refund(req.Context, d.Receipt) // the limiter keeps trying, and counts a failure
+	if err == nil && d.Allowed { // a token became available between the two calls
+		_ = limiter.Refund(req.Context, d.Receipt) // the limiter retries and counts failures
 		d.Receipt = bucket.Receipt{}
 	}
 	return d, err
 }
 
-// take decides the remaining parts that don't wait, all or nothing.
+// take charges the undecided parts that need a plain Take. Either all are charged, or none.
 func (req *Request[R]) take() error {
 	var parts []*Part[R]
 	for _, p := range req.Parts {
@@ -98,7 +97,7 @@ func (req *Request[R]) take() error {
 	return nil
 }
 
-// waitForTokens decides the parts that wait.
+// waitForTokens decides the parts with the Wait option, blocking for each in turn.
 func (req *Request[R]) waitForTokens() error {
 	for _, p := range req.Parts {
 		if p.Decided {
@@ -113,7 +112,7 @@ func (req *Request[R]) waitForTokens() error {
 	return nil
 }
 
-// record stores the result of a question to the limiter, and returns its error.
+// record stores the limiter's decision in p unless err is non-nil. It returns err.
 func (p *Part[R]) record(d bucket.Decision, err error) error {
 	if err == nil {
 		p.Decision, p.Decided = d, true
@@ -123,8 +122,8 @@ func (p *Part[R]) record(d bucket.Decision, err error) error {
 
 func (req *Request[R]) isDenied() bool { return slices.ContainsFunc(req.Parts, (*Part[R]).IsDenied) }
 
-// Delay returns the time until the turn of the request under all leaky buckets, counted from the
-// decision.
+// Delay returns how long after the decision the request must wait for its turn: the longest delay
+// among its leaky buckets.
 func (req *Request[R]) Delay() (delay time.Duration) {
 	for _, p := range req.Parts {
 		delay = max(delay, req.delayOf(p))
@@ -143,7 +142,7 @@ func (req *Request[R]) delayOf(p *Part[R]) time.Duration {
 	return p.Decision.Delay
 }
 
-// denyDelayed denies the parts whose turn isn't now.
+// denyDelayed denies the parts that would have to wait for their turn.
 func (req *Request[R]) denyDelayed() {
 	for _, p := range req.Parts {
 		if delay := req.delayOf(p); delay > 0 {
@@ -153,8 +152,8 @@ func (req *Request[R]) denyDelayed() {
 	}
 }
 
-// waitForTurn waits for the turn of the request, if that is the task of this package. It returns an
-// error if the context ends earlier, and returns at once if the deadline is too early.
+// waitForTurn handles a leaky bucket's delay as req.waiter specifies. With WaitHere it sleeps until
+// the request's turn. It fails if the context ends first, or at once if the deadline is too early.
 func (req *Request[R]) waitForTurn() error {
 	if req.waiter == NobodyWaits {
 		req.denyDelayed()

@@ -8,16 +8,17 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Denial says why limits have denied a request.
+// Denial describes why a request was denied.
 type Denial struct {
-	Index      int      // of the denial with the longest RetryAfter among the Parts
-	Violated   []string // the names of all limits that have denied the request
-	Penalized  bool     // too many denials before are the reason
-	Undecided  bool     // no owner has answered, and the failure policies are Deny
+	Index      int      // index in Parts of the denied part with the longest RetryAfter
+	Violated   []string // names of all limits that denied the request
+	Penalized  bool     // a penalty denied the request, after too many earlier denials
+	Undecided  bool     // every denial came from the failure policy Deny: no owner answered
 	Impossible bool     // the request costs more than the limit ever allows
 }
 
-// denial describes the denial of req, and counts it under the penalties.
+// deny builds the Denial for req. It also charges the shared penalties, unless the denial came from
+// a penalty or from failing closed.
 func (req *Request[R]) denial() *Denial {
 	d := &Denial{Index: slices.IndexFunc(req.Parts, (*Part[R]).IsDenied), Undecided: true}
 	for i, p := range req.Parts {
@@ -45,8 +46,8 @@ func (req *Request[R]) failedClosed(p *Part[R]) bool {
 	return p.Decision.Reason == bucket.ByPolicy && req.InForce(p).FailurePolicy() == bucket.Deny
 }
 
-// markDenied tells the requests around req that req doesn't go on. The request around a denied message
-// was not denied, and stays charged.
+// markDenied flags req and its outer requests as denied, so that outer limits can refund their
+// charges. It does nothing for a message, whose stream was admitted and stays charged.
 func (req *Request[R]) markDenied() {
 	if req.IsMessage {
 		return
@@ -56,8 +57,8 @@ func (req *Request[R]) markDenied() {
 	}
 }
 
-// chargePenalties counts a denial under the penalties of req and of the requests around req. It returns
-// the time for which they now deny the client.
+// chargePenalties charges one denial to the shared penalties of req and its outer requests. It
+// returns how long those penalties now deny the client, or 0.
 func (req *Request[R]) chargePenalties() time.Duration {
 	var calls []func()
 	waits := []time.Duration{0}

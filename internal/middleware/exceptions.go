@@ -5,10 +5,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// ruleUse is a rule or plan together with a key function.
+// ruleUse identifies the combination of a rule, its plan and a key function.
 type ruleUse struct{ name, plan, source string }
 
-// checkExceptions warns of exceptions for keys that the key function never makes, such as a
+// checkExceptions warns of exceptions for keys that the key function never returns, such as a
 // customer's name under Hashed. It checks a rule again after its file was reloaded.
 func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 	exceptions := exception.List(rule)
@@ -16,13 +16,14 @@ func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 		return
 	}
 	use := ruleUse{rule.Name(), rule.Plan(), key.Source.Text}
-	// The first exception stands for the list, which rules of different priorities share.
+	// Identify the list by the address of its first element. Variants of a rule that differ in
+	// priority share the list.
 	if checked, _ := req.service.checkedExceptions.Load(use); checked == &exceptions[0] {
 		return
 	}
 	req.service.checkedExceptions.Store(use, &exceptions[0])
 	for _, e := range exceptions {
-		if !key.canMake(e.Key) { // the log doesn't get this key, which may be a credential
+		if !key.canMake(e.Key) { // don't log e.Key, which may be a credential
 			req.service.WarnOnce(req, "an exception has no effect, because the key function never returns its key; look the client up on the admin page, and write the key that it shows",
 				rule.Name(), "function", key.Source.Text, "exception", e.Change.String())
 			return

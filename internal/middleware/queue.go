@@ -14,37 +14,40 @@ import (
 // can't exceed a limit on failed logins. But the estimates of good logins would deny other good
 // logins. A denied request therefore queues while the tokens are held only by running requests.
 //
-// Those may run on any replica. To tell them from spent tokens, each such key has a second bucket,
-// its ledger, which is charged only the final costs:
+// The running requests may be on any replica. To distinguish held tokens from spent ones, each such
+// key has a second bucket, the spent bucket, which is charged only the final costs:
 //
-//	the key's bucket   the ledger   the request
-//	allows             -            passes
-//	denies             allows       queues, until the bucket allows or the ledger denies
-//	denies             denies       is denied at once
+//	the key's bucket   spent bucket   the request
+//	allows             -              passes
+//	denies             allows         queues, until either answer changes
+//	denies             denies         is denied at once
 //
-// The ledger never admits a request. If it is wrong, a request waits in vain, or doesn't wait.
-// Node.Reset resets the ledger with its key.
+// The spent bucket never admits a request. If it is wrong, a request merely waits in vain, or is
+// denied without waiting. Node.Reset resets both buckets of a key.
 
 const (
 	// queueTimeout is the longest time for which a request queues.
 	queueTimeout = 5 * time.Second
-	// maxQueued is the number of requests in all queues of a service. Further ones are denied at
-	// once. A queue grows only while it is shorter than the free room, so one key takes at most
-	// half.
+	// maxQueued bounds the requests in all queues of a service. Further requests are denied at
+	// once. A queue grows only while it is shorter than the remaining capacity, so one key takes at
+	// most half.
 	maxQueued = 4096
-	// pollInterval is the time between two looks at the bucket. On each replica, only the first
-	// request in the queue of a key looks.
+	// pollInterval is the time between two peeks at the bucket. On each replica, only the request
+	// at the head of a key's queue polls.
 	pollInterval = 10 * time.Millisecond
-	// longRun is the time without a refund after which the tokens of a key seem to be spent,
-	// although the ledger has them. A request that has run for so long corrects the ledger again.
+	// assumeSpentDelay is how long a timed-out request must have seen no tokens before it assumes
+	// that they are spent, and drains the spent bucket. A request that runs at least this long may
+	// have caused that by mistake, so it restores the spent bucket when it settles.
 	longRun = queueTimeout / 2
 )
 
-// hasSpentBucket reports whether p is charged in advance under OnlyStatus. Under CostAfter most requests
-// cost something, and a ledger would double their messages and their memory.
+// hasSpentBucket reports whether the final costs of p are tracked in a second bucket, as they are
+// for advance charges under OnlyStatus. Under CostAfter most requests cost something, so a spent
+// bucket would double their messages and memory.
 func (p *Part[R]) hasSpentBucket() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
 
-// decideOrQueue decides the parts, and tries again while running requests may bring tokens back.
+// decideOrQueue decides the parts. If the request is denied only because running requests hold the
+// tokens, it queues and retries for up to queueTimeout.
 func (req *Request[R]) decideOrQueue() error {
 	if err := req.decide(); err != nil {
 		return err
@@ -61,10 +64,10 @@ func (req *Request[R]) decideOrQueue() error {
 		return nil
 	}
 	defer leave()
-	lastChance := time.Now() // since then the key has had no tokens, as far as this request knows
+	lastChance := time.Now() // when polling began or last found enough tokens
 	for ; p != nil; p = req.heldByRunning() {
-		// The question is about 0 tokens, because for the denied cost the node would repeat the
-		// denial from its cache.
+		// Peek at 0 tokens, because for the denied cost the node would repeat the denial from its
+		// cache.
 		d, err := req.service.limiter.Peek(req.Context, p.Rule, p.Key, 0)
 		if err == nil && d.Reason == bucket.ByBlock { // the block began after the denial, and no refund ends it
 			p.Decision = d
@@ -88,7 +91,8 @@ func (req *Request[R]) decideOrQueue() error {
 	return nil
 }
 
-// heldByRunning returns a denied part if all denials of req are due to running requests, or else nil.
+// partAwaitingRefund returns the first denied part if every denial is due to tokens that running
+// requests hold and may refund. Otherwise it returns nil.
 func (req *Request[R]) heldByRunning() (first *Part[R]) {
 	for _, p := range req.Parts {
 		if !p.IsDenied() {
@@ -120,18 +124,19 @@ func (req *Request[R]) decideAgain() error {
 	return req.decide()
 }
 
-// drainSpentBucket uses up the ledger of p after a long wait in vain, so that later requests don't wait.
-// The tokens were spent without the ledger: by another route, or on a replica that has crashed.
+// drainSpentBucket empties the spent bucket of p after a long, futile wait, so that later requests
+// don't queue. The tokens were presumably spent without being recorded there: by another route, or
+// on a replica that crashed.
 func (req *Request[R]) drainSpentBucket(p *Part[R]) {
 	if d, err := req.service.limiter.Peek(req.Context, p.Rule, spent.Key(p.Key), 0); err == nil && d.Remaining > 0 {
 		req.chargeSpentBucket(p, d.Remaining)
 	}
 }
 
-// restoreSpentBucket undoes drainSpentBucket, if the tokens were not spent but held by slow requests. It
-// follows the settlement of p, and gives the ledger as many tokens as the key's bucket has.
+// restoreSpentBucket refills the spent bucket to the level of the key's bucket. This undoes
+// drainSpentBucket if slow requests merely held the tokens. Call it after p is settled.
 func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
-	if p.settled == nil || req.stalled.Load() { // the response doesn't wait twice for a silent replica
+	if p.settled == nil || req.stalled.Load() { // don't wait twice for a silent replica
 		return
 	}
 	ctx := context.WithoutCancel(req.Context)
@@ -143,7 +148,8 @@ func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
 	}
 }
 
-// chargeSpentBucket adds a final cost to the ledger of p. An error is harmless; see drainSpentBucket.
+// chargeSpentBucket adds a final cost to the spent bucket of p. An error is harmless; see
+// drainSpentBucket.
 func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(req.Context)
 	var d bucket.Decision
@@ -156,23 +162,23 @@ func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	req.recordSilence(d, err)
 }
 
-// queues has a first-in, first-out queue for each key with waiting requests. The zero value is
+// queues holds a first-in, first-out queue for each key with waiting requests. The zero value is
 // ready for use.
 type queues struct {
 	mu    sync.Mutex
 	byKey map[queueKey]*queue
-	total int // of the lengths
+	total int // sum of all queue lengths
 }
 
 type queueKey struct{ rule, key string }
 
 type queue struct {
-	head   chan struct{} // full while a request is the first in the queue
+	head   chan struct{} // semaphore held by the request at the head of the queue
 	length int
 }
 
-// enter waits until the caller is the first in the queue of a key, which it stays until it calls
-// leave. ok is false if ctx ends earlier, or if the queues are full.
+// enter blocks until the caller is at the head of the key's queue, where it stays until it calls
+// leave. ok is false if ctx ends first, or if the queues are full.
 func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok bool) {
 	key.key = strings.Clone(key.key) // fasthttp reuses the memory of a request's strings
 	q := qs.grow(key, 1)
@@ -191,8 +197,8 @@ func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok boo
 	}
 }
 
-// grow changes the length of a queue, or returns nil if there is no room. Empty queues take no
-// memory.
+// addLength adds delta to the length of the key's queue and returns the queue, or nil if there is
+// no room. Queues are created on demand, and deleted when empty.
 func (qs *queues) grow(key queueKey, by int) *queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()

@@ -7,24 +7,25 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// recentDenials has the hashes of keys whose last request was denied. It only chooses the order of
-// a request's questions, so a collision does no harm.
+// recentDenials holds the hashes of keys whose last request was denied. It affects only the order
+// of a request's limiter calls, so collisions are harmless.
 type recentDenials [1024]atomic.Uint64
 
-// cell returns where a key is noted, and its hash.
+// cell returns the table cell for a rule and key, and the hash to store in it.
 func (r *recentDenials) cell(rule, key string) (*atomic.Uint64, uint64) {
 	hash := 31*xxhash.Sum64String(rule) + xxhash.Sum64String(key)
 	return &r[hash%uint64(len(r))], hash
 }
 
-// mayReorder reports whether req asks several questions in a row, and none must come first.
+// mayReorder reports whether req needs several sequential limiter calls whose order is free. It
+// isn't free with a shared penalty, which must be checked before tokens are taken.
 func (req *Request[R]) mayReorder() bool {
 	isPenalty := func(p *Part[R]) bool { return p.Limit.IsPenalty }
 	hasSeveral := len(req.Parts) > 1 && slices.ContainsFunc(req.Parts, (*Part[R]).precedesTake)
 	return hasSeveral && !slices.ContainsFunc(req.Parts, isPenalty)
 }
 
-// recordDenials remembers which parts have lacked tokens, for decideLastDenied.
+// recordDenials records which parts were denied for lack of tokens, for decideLastDenied.
 func (req *Request[R]) recordDenials() {
 	if !req.mayReorder() {
 		return
@@ -40,8 +41,9 @@ func (req *Request[R]) recordDenials() {
 	}
 }
 
-// decideLastDenied begins with the question that has denied the client's last request. The limiter
-// repeats that denial without a message, whereas a slot or a look before it would cost some.
+// decideLastDenied makes the limiter call that denied the client's previous request, ahead of the
+// other calls. The limiter repeats that denial from its cache, whereas an earlier Acquire or Peek
+// would cost network messages.
 func (req *Request[R]) decideLastDenied() error {
 	if !req.mayReorder() {
 		return nil

@@ -27,7 +27,9 @@ func (req *Request[R]) Release() {
 	releases := req.releases
 	req.releases = nil
 	if len(releases) > 0 && req.stalled.Load() {
-		go inParallel(releases) // the response doesn't wait twice; a release ends within the node's RequestTimeout
+		// Release in the background, so that the response doesn't wait for a silent replica again.
+		// The node's RequestTimeout bounds each release.
+		go inParallel(releases)
 		return
 	}
 	inParallel(releases)

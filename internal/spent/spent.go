@@ -1,22 +1,24 @@
-// Package spent names the second bucket in which the middlewares count the final costs of a key.
-// internal/middleware/queue.go explains its use.
+// Package spent derives the key of a spent bucket: a second bucket in which the middlewares count
+// only the final costs of a key. internal/middleware/queue.go explains its use.
 package spent
 
 import "strings"
 
-// reserved begins the keys of ledgers, and escaped keys. The next byte tells the two apart.
+// reservedPrefix begins both the keys of spent buckets and escaped client keys. The next byte
+// distinguishes the two. The prefix is hashed into digests, so it must not change.
 const reserved = "\x00ledger\x00"
 
-// Key returns the key of the ledger for a key.
+// Key returns the key of the spent bucket that belongs to a client's key.
 func Key(key string) string { return reserved + "of " + key }
 
-// Holder reverses Key. A ledger has the overrides and exceptions of its holder.
+// ClientKey returns the client's key from which Key derived key. The overrides and exceptions of
+// the client's key also apply to its spent bucket.
 func Holder(key string) (holder string, isSpentKey bool) {
 	return strings.CutPrefix(key, reserved+"of ")
 }
 
-// Escape returns a client's key in a form that names no ledger. Different keys have different
-// results, and only keys with the reserved prefix change.
+// Escape returns a client's key in a form that can't collide with the key of a spent bucket.
+// Different keys have different results, and only keys with the reserved prefix change.
 func Escape(key string) string {
 	if strings.HasPrefix(key, reserved) {
 		return reserved + key

@@ -50,14 +50,14 @@ func cutLast(s string, separator byte) (last, rest string, found bool) {
 	return s, "", false
 }
 
-// isEscaped reports whether the character after the text before is escaped, which is so after an
-// odd number of backslashes.
+// isEscaped reports whether the text ends in an odd number of backslashes, which escapes the next
+// character.
 func isEscaped(before string) bool {
 	return (len(before)-len(strings.TrimRight(before, `\`)))%2 == 1
 }
 
 // unquote returns the text of a token or quoted string, or "" if s is invalid or longer than
-// maxAddress.
+// maxAddressLen.
 func unquote(s string) string {
 	if len(s) > maxAddress {
 		return ""
@@ -79,7 +79,7 @@ func unquote(s string) string {
 		case '"':
 			return ""
 		case '\\':
-			i++ // inner doesn't end with an open escape
+			i++ // in range: a trailing unpaired backslash was rejected above
 		}
 		text = append(text, inner[i])
 	}

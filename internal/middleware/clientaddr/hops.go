@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// maxAddress is the largest length of an address as text. Real addresses are shorter, even with
+// maxAddressLen is the maximum length of an address as text. Real addresses are shorter, even with
 // brackets, a zone and a port.
 const maxAddress = 128
 
-// hopList is the syntax of a list of addresses. Each proxy appends the address of its client.
+// hopSyntax parses a header that holds a list of addresses. Each proxy appends the address of its
+// client.
 type hopList interface {
 	// cut splits a line before its last element; more is false for the only element. The text to
 	// the left of the element must not influence the split, because a client can write that text.
@@ -35,8 +36,9 @@ func (forwardedFor) address(element string) (netip.Addr, bool) {
 func trim(s string) string { return strings.Trim(s, " \t") }
 
 // parseAddress reads an address in all forms that proxies write: 203.0.113.7, 203.0.113.7:80,
-// 2001:db8::1, [2001:db8::1], [2001:db8::1]:80. CloudFront writes 2001:db8::1:54321, with
-// a port if the whole text isn't an address. isPort says which ports are valid.
+// 2001:db8::1, [2001:db8::1], [2001:db8::1]:80. CloudFront omits the brackets, as in
+// 2001:db8::1:54321, so the last group is read as a port if the whole text isn't an address. isPort
+// says which ports are valid.
 func parseAddress(s string, isPort func(string) bool) (netip.Addr, bool) {
 	if len(s) > maxAddress {
 		return netip.Addr{}, false

@@ -26,7 +26,7 @@ func policies(rule *bucket.Rule) (list List) {
 	return list
 }
 
-// Quota returns the count of a limit with the parameter for the unit or the window.
+// FormatQuota formats a limit's count with its window or unit parameter, as in "10;w=60".
 func Quota(l bucket.Limit) string {
 	quota := Count(l.Count)
 	switch {
@@ -38,12 +38,12 @@ func Quota(l bucket.Limit) string {
 	return quota
 }
 
-// limit returns the element of RateLimit for a decision.
+// limitElement returns the element of RateLimit for a decision.
 func limit(d *bucket.Decision) element {
 	name := d.Limit.String()
 	text := quote(name) + ";r=" + Count(d.Remaining)
-	// UntilMore can be a whole window too long here, and a client that obeyed would lose half of
-	// its limit.
+	// Omit t when a sliding window allowed the request. The estimate can be a whole window too
+	// long, and a client that obeyed it would lose half of its limit.
 	isVague := d.Allowed && d.Limit.Algorithm == bucket.SlidingWindow
 	if more, known := UntilMore(d); known && !isVague {
 		text += ";t=" + Count(RoundUp(more, time.Second))
@@ -51,11 +51,11 @@ func limit(d *bucket.Decision) element {
 	return element{name, text, min(d.Remaining, maxInteger)}
 }
 
-// Count formats a number, at most maxInteger.
+// FormatCount formats n in decimal, capped at maxInteger.
 func Count(n int64) string { return strconv.FormatInt(min(n, maxInteger), 10) }
 
-// UntilMore returns the time until the client can have more: the denied request, or else one more
-// token. The time is unknown for a limit on running requests.
+// UntilMoreTokens returns the time until a denied request can pass or, after an admission, until
+// the next token arrives. The time is unknown for a concurrency limit.
 func UntilMore(d *bucket.Decision) (more time.Duration, known bool) {
 	switch {
 	case d.Limit.Algorithm == bucket.Concurrent:
@@ -68,8 +68,8 @@ func UntilMore(d *bucket.Decision) (more time.Duration, known bool) {
 	}
 }
 
-// nextToken returns the time until the limit has one more token. For some limits the result is
-// ResetAfter, which is later.
+// untilNextToken returns the time until the limit gains one token. Where that can't be computed, it
+// returns ResetAfter as an upper bound.
 func nextToken(d *bucket.Decision) time.Duration {
 	missing := d.Limit.Capacity() - d.Remaining
 	if d.Degraded || missing <= 1 || d.Limit.Algorithm != bucket.TokenBucket {
@@ -96,8 +96,8 @@ func RoundUp(d, unit time.Duration) int64 {
 	return n
 }
 
-// quote returns the name of a limit, which is printable ASCII, as a string (RFC 9651, section
-// 3.3.3).
+// quote formats the name of a limit, which is printable ASCII, as a structured field string (RFC
+// 9651, section 3.3.3).
 func quote(name string) string {
 	s := strings.ReplaceAll(name, `\`, `\\`)
 	return `"` + strings.ReplaceAll(s, `"`, `\"`) + `"`

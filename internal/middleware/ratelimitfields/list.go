@@ -11,15 +11,16 @@ import (
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// List is the value of RateLimit or of RateLimit-Policy. Its methods may change it, as append does.
+// List is the value of RateLimit or of RateLimit-Policy. Like append, the Add methods may modify
+// the list in place, and return the result.
 type List []element
 
 type element struct {
 	name, text string
-	remaining  int64 // the parameter r
+	remaining  int64 // remaining tokens, from the "r" parameter
 }
 
-// policiesKey is the owner of a rule's policies in its memo.
+// policiesKey is the key under which a rule caches its formatted policies.
 type policiesKey struct{}
 
 // AddPolicies adds the limits of a rule, without its penalties. A policy replaces a policy with
@@ -57,9 +58,9 @@ func (list List) AddLimit(d *bucket.Decision) List {
 	return slices.Insert(list, i, own)
 }
 
-// Parse reads the list of another layer: strings with parameters (RFC 9651, section 3.1). For
-// anything else it returns nil, so that such a field is replaced. Of two elements with one name,
-// the one with fewer remaining tokens stays.
+// Parse parses a header that another layer has set: a list of strings with parameters (RFC 9651,
+// section 3.1). For anything else it returns nil, so that such a field is replaced. Of two elements
+// with one name, the one with fewer remaining tokens stays.
 func Parse(lines ...string) (list List) {
 	if len(lines) == 0 { // the usual case
 		return nil
@@ -97,7 +98,7 @@ func (list List) String() string {
 	return strings.Join(texts, ", ")
 }
 
-// remaining returns the parameter r. An element without a valid one is far from a denial.
+// remaining returns the item's "r" parameter, or math.MaxInt64 if that is missing or invalid.
 func remaining(item httpsfv.Item) int64 {
 	value, _ := item.Params.Get("r")
 	if r, ok := value.(int64); ok && r >= 0 {
@@ -106,7 +107,7 @@ func remaining(item httpsfv.Item) int64 {
 	return math.MaxInt64
 }
 
-// index returns the place of the element with a name, or -1.
+// index returns the index of the element with the given name, or -1.
 func (list List) index(name string) int {
 	return slices.IndexFunc(list, func(e element) bool { return e.name == name })
 }
