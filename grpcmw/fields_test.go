@@ -58,7 +58,7 @@ func TestFieldsAreTheHeaders(t *testing.T) {
 		ctx := grpc.NewContextWithServerTransportStream(t.Context(), s)
 		err := intercept(ctx, newLimit(&fake{Limiter: buckettest.New(t), d: d}, rule, everybody), s.Method())
 		if (err == nil) != d.Allowed {
-			t.Fatalf("got %v", err)
+			t.Fatalf("intercept() = %v, want success: %t", err, d.Allowed)
 		}
 		wait := d.RetryAfter
 		pushback := valueOf(s.md, "grpc-retry-pushback-ms")
@@ -67,7 +67,7 @@ func TestFieldsAreTheHeaders(t *testing.T) {
 			t.Fatalf("got  %v\nwant %v", s.md, want)
 		}
 		if (pushback != "") != (!d.Allowed && wait != 0) {
-			t.Fatalf("%+v has pushback %q", d, pushback)
+			t.Fatalf("%+v has pushback %q, want one exactly for a denial with a RetryAfter", d, pushback)
 		}
 		if pushback == "" {
 			return
@@ -89,7 +89,7 @@ func TestFieldsFollowOverrides(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := valueOf(call(t.Context(), c).header, "ratelimit-policy"); got != want {
-			t.Errorf("%s: got %s", text, got)
+			t.Errorf("%s: ratelimit-policy = %s, want %s", text, got, want)
 		}
 	}
 }

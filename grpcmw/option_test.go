@@ -80,7 +80,7 @@ func TestRuleBy(t *testing.T) {
 			a := call(metadata.AppendToOutgoingContext(t.Context(), "plan", plan), c)
 			checkCode(t, a.err, code)
 			if md := metadata.Join(a.header, a.trailer); (valueOf(md, "ratelimit-policy") != "") != (plan != "staff") {
-				t.Errorf("%s: got %v", plan, md)
+				t.Errorf("plan %s: metadata = %v, want ratelimit-policy for all plans but staff", plan, md)
 			}
 		}
 	}
@@ -134,7 +134,7 @@ func TestFaults(t *testing.T) {
 				message, _ := recover().(string)
 				for _, word := range append(x.words, "grpcmw: ") {
 					if !strings.Contains(message, word) {
-						t.Errorf("no %q in %q", word, message)
+						t.Errorf("want %q in the panic, got %q", word, message)
 					}
 				}
 			}()

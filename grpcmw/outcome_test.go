@@ -58,7 +58,7 @@ func TestCosts(t *testing.T) {
 			return int64(len(r.Username))
 		}
 		if response != nil {
-			t.Errorf("after %v the response is %#v", status, response)
+			t.Errorf("after %v the response is %#v, want nil", status, response)
 		}
 		return int64(status)
 	}
@@ -95,13 +95,13 @@ func TestCosts(t *testing.T) {
 				t.Errorf("%d tokens are left, %v, want %d", d.Remaining, err, 100-x.cost)
 			}
 			if md := metadata.Join(a.header, a.trailer); !strings.HasPrefix(valueOf(md, "ratelimit"), fmt.Sprintf(`"100 per 1 day";r=%d;`, d.Remaining)) {
-				t.Errorf("got %v", md)
+				t.Errorf("metadata = %v, want ratelimit with r=%d", md, d.Remaining)
 			}
 		})
 	}
 }
 
-// The handler of a stream tells the cost at the end.
+// The handler of a stream reports the cost at the end.
 func TestCostOfAStream(t *testing.T) {
 	node, rule := newNode(t), bucket.MustRule("api", "100/day")
 	s := service{duplex: func(s testgrpc.TestService_FullDuplexCallServer) error {
@@ -112,6 +112,6 @@ func TestCostOfAStream(t *testing.T) {
 	_, err := kinds["bidi"](t.Context(), serve(t, newLimit(node, rule, everybody, grpcmw.CostByHandler()), s))
 	checkCode(t, err, codes.OK)
 	if d, err := node.Peek(t.Context(), rule, "everybody", 0); err != nil || d.Remaining != 70 {
-		t.Errorf("%d tokens are left, %v", d.Remaining, err)
+		t.Errorf("Peek() = %d remaining, %v; want 70", d.Remaining, err)
 	}
 }

@@ -35,11 +35,11 @@ func TestRetryInfoIsExact(t *testing.T) {
 		checkFields(t, a.trailer, `"2 per 1 minute";r=0;t=30`, policy, "30", "30000")
 		after := checkDenial(t, a.err, "api", "2 per 1 minute")
 		if after <= 29*time.Second || after > 30*time.Second {
-			t.Fatalf("RetryInfo has %v", after)
+			t.Fatalf("RetryInfo = %v, want above 29s and at most 30s", after)
 		}
 		time.Sleep(after - 1)
 		if again := checkDenial(t, call(t.Context(), c).err, "api", "2 per 1 minute"); again != 1 {
-			t.Errorf("one nanosecond earlier RetryInfo has %v", again)
+			t.Errorf("one nanosecond earlier RetryInfo has %v, want 1ns", again)
 		}
 		time.Sleep(time.Nanosecond)
 		checkCode(t, call(t.Context(), c).err, codes.OK)
@@ -58,7 +58,7 @@ func TestServiceConfigRetries(t *testing.T) {
 		began := time.Now()
 		checkCode(t, call(t.Context(), c).err, codes.OK)
 		if waited := time.Since(began); waited != time.Minute {
-			t.Errorf("the second call passed after %v", waited)
+			t.Errorf("the second call passed after %v, want 1m", waited)
 		}
 
 		// The wait would be longer than the deadline.
@@ -69,7 +69,7 @@ func TestServiceConfigRetries(t *testing.T) {
 		checkDenial(t, a.err, "api", "1 per 1 minute")
 		checkFields(t, a.trailer, `"1 per 1 minute";r=0;t=60`, `"1 per 1 minute";q=1;w=60`, "60", "-1")
 		if waited := time.Since(began); waited != 0 {
-			t.Errorf("denied after %v", waited)
+			t.Errorf("denied after %v, want no wait", waited)
 		}
 	})
 }
@@ -79,14 +79,15 @@ func TestErrorsOfTheHandlerAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
 		s := service{unary: func(context.Context) error {
-			if calls++; calls == 1 {
+			calls++
+			if calls == 1 {
 				return newStatus(codes.Unavailable)
 			}
 			return nil
 		}}
 		c := serve(t, newLimit(newNode(t), bucket.MustRule("api", "10/minute"), grpcmw.ClientIP()), s, grpc.WithDefaultServiceConfig(retries))
 		if a := call(t.Context(), c); a.err != nil || calls != 2 {
-			t.Errorf("%d calls, and %v", calls, a.err)
+			t.Errorf("the handler ran %d times, and call() = %v; want 2 and nil", calls, a.err)
 		}
 	})
 }
@@ -141,10 +142,10 @@ func TestDenials(t *testing.T) {
 			checkCode(t, a.err, x.code)
 			retry, quota := details(t, a.err)
 			if (retry == nil) != (x.retry < 0) || retry != nil && retry.RetryDelay.AsDuration() != x.retry {
-				t.Errorf("got %v, want %v", retry, x.retry)
+				t.Errorf("RetryInfo = %v, want %v", retry, x.retry)
 			}
 			if (quota == nil) != (x.quota == "") || quota != nil && (quota.Violations[0].Subject != "api" || quota.Violations[0].Description != x.quota) {
-				t.Errorf("got %v, want %q", quota, x.quota)
+				t.Errorf("QuotaFailure = %v, want %q", quota, x.quota)
 			}
 			for name, want := range map[string]string{"retry-after": x.after, "grpc-retry-pushback-ms": x.pushback} {
 				if got := valueOf(a.trailer, name); got != want {
@@ -152,7 +153,7 @@ func TestDenials(t *testing.T) {
 				}
 			}
 			if (len(a.trailer["ratelimit"]) == 1) != (x.err == nil) {
-				t.Errorf("got %v", a.trailer)
+				t.Errorf("trailer = %v, want ratelimit in it: %t", a.trailer, x.err == nil)
 			}
 		})
 	}
@@ -178,7 +179,7 @@ func TestModes(t *testing.T) {
 		a := call(t.Context(), c)
 		checkCode(t, a.err, x.code)
 		if md := metadata.Join(a.header, a.trailer); valueOf(md, "ratelimit") != x.limit || valueOf(md, "ratelimit-policy") != x.policy {
-			t.Errorf("%v: got %v", x.mode, md)
+			t.Errorf("mode %v: metadata = %v, want ratelimit %q and policy %q", x.mode, md, x.limit, x.policy)
 		}
 	}
 }
@@ -199,10 +200,10 @@ func testPenalty(t *testing.T) {
 	} {
 		a := call(t.Context(), c)
 		if after, text := checkDenial(t, a.err, "api", x.limit), status.Convert(a.err).Message(); after != x.after || text != x.text {
-			t.Errorf("%s: RetryInfo has %v, and the status %q", x.limit, after, text)
+			t.Errorf("%s: RetryInfo has %v, and the status %q; want %v and %q", x.limit, after, text, x.after, x.text)
 		}
 		if policy := valueOf(a.trailer, "ratelimit-policy"); policy != `"1 per 1 second";q=1;w=1` {
-			t.Errorf("got %s", policy)
+			t.Errorf("ratelimit-policy = %s, want only 1 per 1 second", policy)
 		}
 	}
 }

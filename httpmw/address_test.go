@@ -36,7 +36,7 @@ func TestAddressConfigFaults(t *testing.T) {
 	a, err := httpmw.NewAddress(httpmw.AddressConfig{TrustedHops: 1, Header: "X Real IP", PrefixV4: 33})
 	for _, want := range []string{`Header "X Real IP" is not a valid header name`, "PrefixV4 33"} {
 		if a != nil || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("got %v, %v; want %q", a, err, want)
+			t.Errorf("NewAddress() = %v, %v; want an error with %q", a, err, want)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestClientIPCopiesItsArgument(t *testing.T) {
 	trusted[0] = netip.MustParsePrefix("0.0.0.0/0")
 	r := &http.Request{RemoteAddr: "203.0.113.7:1", Header: http.Header{"X-Forwarded-For": {"198.51.100.1"}}}
 	if got, err := key.Key(r); got != "203.0.113.7" || err != nil {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("Key() = %q, %v; want 203.0.113.7", got, err)
 	}
 }
 
@@ -65,9 +65,10 @@ func TestIn(t *testing.T) {
 	} {
 		r := &http.Request{RemoteAddr: "10.0.0.2:80", Header: http.Header{"X-Forwarded-For": {client}}}
 		if in(r) != want {
-			t.Errorf("%s: %v", client, !want)
+			t.Errorf("in(%s) = %v, want %v", client, !want, want)
 		}
-		if r.RemoteAddr = "192.0.2.66:1"; in(r) {
+		r.RemoteAddr = "192.0.2.66:1"
+		if in(r) {
 			t.Errorf("%s is trusted from an untrusted address", client)
 		}
 	}
@@ -116,7 +117,7 @@ func TestUnixSocket(t *testing.T) {
 	}
 	// Without a server, the type of the connection is unknown.
 	if _, err := behind.Of(&http.Request{RemoteAddr: "@", Header: http.Header{"X-Forwarded-For": {"203.0.113.7"}}}); !errors.Is(err, httpmw.ErrNoKey) {
-		t.Errorf("got %v", err)
+		t.Errorf("Of(request without an IP address) = %v, want ErrNoKey", err)
 	}
 }
 

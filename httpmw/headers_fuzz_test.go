@@ -30,12 +30,12 @@ func FuzzResponses(f *testing.F) {
 			})
 			w := send(around, "GET", "/", "Accept", accept)
 			if after := w.Header().Get("Retry-After"); w.Code != 429 || after != "10" && after != had {
-				t.Errorf("%d %v", w.Code, w.Header())
+				t.Errorf("GET / = %d %v, want 429 with Retry-After 10 or %q", w.Code, w.Header(), had)
 			}
 			switch w.Header().Get("Content-Type") {
 			case "application/problem+json", "text/html; charset=utf-8", "text/plain; charset=utf-8":
 			default:
-				t.Errorf("%v", w.Header())
+				t.Errorf("header = %v, want a Content-Type for a problem document, HTML or text", w.Header())
 			}
 		})
 	})

@@ -48,11 +48,11 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 		response.Body.Close()
 		for field, values := range response.Header {
 			if len(values) != 1 {
-				t.Errorf("%s: %s appears %d times: %q", name, field, len(values), values)
+				t.Errorf("%s: %s appears %d times: %q, want one value", name, field, len(values), values)
 			}
 		}
 		if got := response.Header; got.Get("RateLimit") != x.limit || got.Get("X-RateLimit-Remaining") != x.left {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("%s: header = %v, want RateLimit %s and %s remaining", name, got, x.limit, x.left)
 		}
 		proxy.Close()
 		service.Close()
@@ -75,7 +75,7 @@ func TestFieldsOfAHandlerAndItsService(t *testing.T) {
 			wantFieldsOnce(t, got)
 			showsNearest := got.Get("RateLimit-Limit") == "2" || strings.Count(got.Get("RateLimit"), `"2 per 1 hour";r=1`) == 1
 			if !showsNearest || got.Get("X-RateLimit-Limit") != "2" {
-				t.Errorf("%v: got %v", counts, got)
+				t.Errorf("%v: header = %v, want the limit of 2 per hour", counts, got)
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func TestFieldsOfAnUpgrade(t *testing.T) {
 	defer proxy.Close()
 	response, err := proxy.Client().Do(&http.Request{URL: &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}, Header: upgrade})
 	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {
-		t.Fatal(response, err)
+		t.Fatalf("Do(upgrade) = %v, %v; want status 101", response, err)
 	}
 	response.Body.Close()
 	wantFieldsOnce(t, response.Header)
@@ -110,7 +110,7 @@ func wantFieldsOnce(t *testing.T, h http.Header) {
 	t.Helper()
 	for field, values := range h {
 		if len(values) != 1 {
-			t.Errorf("%s has the values %q", field, values)
+			t.Errorf("%s has the values %q, want one value", field, values)
 		}
 	}
 }

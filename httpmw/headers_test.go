@@ -46,7 +46,8 @@ func TestSetHeaders(t *testing.T) {
 			if c.retry != "" {
 				want["Retry-After"] = []string{c.retry}
 			}
-			if httpmw.SetHeaders(h, rule, c.decision); !reflect.DeepEqual(h, want) {
+			httpmw.SetHeaders(h, rule, c.decision)
+			if !reflect.DeepEqual(h, want) {
 				t.Errorf("got  %v\nwant %v", h, want)
 			}
 			checkFields(t, h)
@@ -84,19 +85,19 @@ func checkFields(t tester, h http.Header) (policies []item, limit item) {
 	}
 	for _, p := range policies {
 		if q, ok := p.params["q"]; !ok || q < 0 || p.params["w"] < 1 || len(p.params) != 2 {
-			t.Fatalf("RateLimit-Policy: %v", p)
+			t.Fatalf("RateLimit-Policy = %v, want only q >= 0 and w >= 1", p)
 		}
 	}
 	limits, err := parseList(h.Get("RateLimit"))
 	if err != nil || len(limits) != 1 {
-		t.Fatalf("RateLimit: %v, %v", limits, err)
+		t.Fatalf("parseList(RateLimit) = %v, %v; want one element", limits, err)
 	}
 	wait, hasWait := limits[0].params["t"]
 	if r, ok := limits[0].params["r"]; !ok || r < 0 || wait < 0 || len(limits[0].params) > 2 {
-		t.Fatalf("RateLimit: %v", limits[0])
+		t.Fatalf("RateLimit = %v, want r >= 0 and at most a non-negative t besides", limits[0])
 	}
 	if after := h.Get("Retry-After"); after != "" && (!hasWait || after != strconv.FormatInt(wait, 10)) {
-		t.Fatalf("Retry-After: %s, but %v", after, limits[0])
+		t.Fatalf("Retry-After = %s, want the t of %v", after, limits[0])
 	}
 	return policies, limits[0]
 }
@@ -212,7 +213,7 @@ func TestHeadersOfTheHandlerStay(t *testing.T) {
 	want.Set("RateLimit-Policy", `"1 per 1 minute";q=1;w=60`)
 	want.Set("RateLimit", `"1 per 1 minute";r=0;t=60`)
 	if w.Code != http.StatusAccepted || !reflect.DeepEqual(w.Header(), want) {
-		t.Errorf("got %d %v, want %v", w.Code, w.Header(), want)
+		t.Errorf("response = %d %v, want 202 %v", w.Code, w.Header(), want)
 	}
 }
 
@@ -236,7 +237,7 @@ func checkRefund(t *testing.T, text string, used int64) {
 	during := send(refunded, "GET", "/").Header().Get("RateLimit")
 	after := send(free, "GET", "/").Header().Get("RateLimit")
 	if before != after {
-		t.Errorf("%s, %d used: before %s, after %s", text, used, before, after)
+		t.Errorf("%s, %d used: RateLimit went from %s to %s, want no change", text, used, before, after)
 	}
 	if during != after {
 		t.Errorf("%s, %d used: during the request %s, after %s", text, used, during, after)

@@ -40,11 +40,11 @@ func TestStatusOnAHijackedConnection(t *testing.T) {
 			fmt.Fprint(conn, refusal)
 		}))
 		if got := upgrade(t, h); !strings.HasSuffix(got, refusal) {
-			t.Errorf("%s: the client has got %q", name, got)
+			t.Errorf("%s: upgrade() = %q, want the suffix %q", name, got, refusal)
 		}
 		charged, warns := remaining(t, node, rule, "everybody") == 4, strings.Contains(log.String(), "has hijacked")
 		if charged != x.charged || warns != x.warns {
-			t.Errorf("%s: charged %t, log %q", name, charged, log.String())
+			t.Errorf("%s: charged %t, log %q; want charged %t, warning %t", name, charged, log.String(), x.charged, x.warns)
 		}
 	}
 }

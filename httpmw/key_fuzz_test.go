@@ -18,7 +18,7 @@ func FuzzKeys(f *testing.F) {
 		r := &http.Request{Header: http.Header{"Authorization": {value}, "Cookie": {value}}}
 		for i, keyOf := range keys {
 			if key, err := keyOf.Key(r); (key == "") != errors.Is(err, httpmw.ErrNoKey) {
-				t.Errorf("function %d: %q gave %q, %v", i, value, key, err)
+				t.Errorf("function %d: Key(%q) = %q, %v; want either a key or ErrNoKey", i, value, key, err)
 			}
 		}
 	})

@@ -19,7 +19,7 @@ func TestShadow(t *testing.T) {
 			h := newLimit(node, bucket.MustRule(text, text+"; mode shadow"), everybody)(silent())
 			for range 3 {
 				if w := send(h, "GET", "/"); w.Code != http.StatusOK || len(w.Header()) > 0 || time.Since(start) > 0 {
-					t.Errorf("%s: got %d %v after %v", text, w.Code, w.Header(), time.Since(start))
+					t.Errorf("%s: GET / = %d %v after %v, want 200 at once and without headers", text, w.Code, w.Header(), time.Since(start))
 				}
 			}
 		}
@@ -45,7 +45,7 @@ func TestModesChange(t *testing.T) {
 		}
 		w := send(h, "GET", "/")
 		if w.Code != x.status || (w.Header().Get("RateLimit") != "") != x.headers || (w.Header().Get("RateLimit-Policy") != "") != x.headers {
-			t.Errorf("%v: got %d %v", x.mode, w.Code, w.Header())
+			t.Errorf("mode %v: GET / = %d %v, want %d, rate limit headers: %t", x.mode, w.Code, w.Header(), x.status, x.headers)
 		}
 	}
 }
@@ -58,12 +58,12 @@ func TestFieldsFollowOverrides(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := send(h, "GET", "/").Header(); got.Get("RateLimit-Policy") != `"9 per 1 hour";q=9;w=3600` {
-		t.Errorf("under another limit: %v", got)
+		t.Errorf("header under another limit = %v, want only the policy 9 per 1 hour", got)
 	}
 	if err := operator.Change(node, nil, "mode off"); err != nil {
 		t.Fatal(err)
 	}
 	if got := send(h, "GET", "/").Header(); len(got) > 0 {
-		t.Errorf("while all limits are off: %v", got)
+		t.Errorf("header with all limits off = %v, want none", got)
 	}
 }

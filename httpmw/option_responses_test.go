@@ -76,7 +76,7 @@ func TestUnixSecondsRoundUp(t *testing.T) {
 			h := http.Header{}
 			a.SetHeaders(h, rule, d)
 			if date := fmt.Sprintf("Sat, 01 Jan 2000 00:00:%02d GMT", want); h.Get("X-RateLimit-Reset") != strconv.Itoa(bubbleTime+want) || h.Get("Retry-After") != date {
-				t.Errorf("got %v, want %d", h, want)
+				t.Errorf("SetHeaders() set %v, want reset and retry at second %d", h, want)
 			}
 			time.Sleep(500 * time.Millisecond)
 		}
@@ -104,7 +104,8 @@ func TestRetryAfterIsNeverShortened(t *testing.T) {
 				if x.had != "" {
 					h.Set("Retry-After", x.had)
 				}
-				if (httpmw.Responses{RetryDate: date}).SetHeaders(h, rule, d); h.Get("Retry-After") != want {
+				httpmw.Responses{RetryDate: date}.SetHeaders(h, rule, d)
+				if h.Get("Retry-After") != want {
 					t.Errorf("%q, date %t: got %q, want %q", x.had, date, h.Get("Retry-After"), want)
 				}
 			}
@@ -127,8 +128,9 @@ func TestExpose(t *testing.T) {
 		if had != "" {
 			h.Set("Access-Control-Expose-Headers", had)
 		}
-		if (httpmw.Responses{Expose: true}).SetHeaders(h, rule, d); h.Get("Access-Control-Expose-Headers") != want {
-			t.Errorf("%q: got %q, want %q", had, h.Get("Access-Control-Expose-Headers"), want)
+		httpmw.Responses{Expose: true}.SetHeaders(h, rule, d)
+		if h.Get("Access-Control-Expose-Headers") != want {
+			t.Errorf("SetHeaders(exposed %q) exposes %q, want %q", had, h.Get("Access-Control-Expose-Headers"), want)
 		}
 	}
 }
@@ -177,15 +179,15 @@ func TestByAccept(t *testing.T) {
 		}
 		w := send(h, "GET", "/", headers...)
 		if got := w.Header().Get("Content-Type"); w.Code != 429 || got != want || w.Body.String() != bodies[want] || w.Header().Get("Cache-Control") != "no-store" {
-			t.Errorf("%q: got %d %s %q", accept, w.Code, got, w.Body)
+			t.Errorf("GET with Accept %q = %d %s %q, want an uncacheable 429 %s %q", accept, w.Code, got, w.Body, want, bodies[want])
 		}
 	}
 	if w := send(h, "GET", "/", "Accept", "text/html;q=0.1", "Accept", "text/plain"); w.Header().Get("Content-Type") != text {
-		t.Errorf("two lines: %v", w.Header())
+		t.Errorf("GET with two Accept lines: header = %v, want Content-Type %s", w.Header(), text)
 	}
 	if w := send(newLimit(downNode{newNode(t)}, rule, everybody, httpmw.Responses{ByAccept: true})(unserved(t)), "GET", "/", "Accept", "text/plain"); w.Code != 503 ||
 		w.Body.String() != "Request cannot be satisfied due to temporary server capacity constraints\n" {
-		t.Errorf("got %d %s", w.Code, w.Body)
+		t.Errorf("GET / = %d %s, want 503 with the problem's title as text", w.Code, w.Body)
 	}
 }
 
@@ -207,12 +209,12 @@ func testMessage(t *testing.T) {
 		send(h, "GET", "/")
 		w := send(h, "GET", "/", "Accept", "text/plain")
 		if got := strings.TrimSpace(w.Body.String()); w.Code != 429 || got != want {
-			t.Errorf("%s: got %d %s, want %s", text, w.Code, got, want)
+			t.Errorf("%s: GET / = %d %s, want 429 %s", text, w.Code, got, want)
 		}
 	}
 	h := newLimit(newNode(t), bucket.MustRule("rule", "1/minute"), userKey, httpmw.Responses{Message: message})(silent())
 	if w := send(h, "GET", "/"); w.Code != 400 || !strings.Contains(w.Body.String(), `"detail":"/: 400, 0s, false, false"`) {
-		t.Errorf("got %d %s", w.Code, w.Body)
+		t.Errorf("GET / = %d %s, want 400 with the custom message as the detail", w.Code, w.Body)
 	}
 }
 
@@ -233,12 +235,12 @@ func TestRefused(t *testing.T) {
 		h := newLimit(newNode(t), rule, everybody, httpmw.Responses{Refused: x.refused})(unserved(t))
 		w := send(h, "GET", "/")
 		if w.Code != x.status || w.Body.String() != x.body || w.Header().Get("RateLimit") == "" || w.Header().Get("Cache-Control") != "no-store" {
-			t.Errorf("%s: got %d %s %v", name, w.Code, w.Body, w.Header())
+			t.Errorf("%s: GET / = %d %s %v, want %d %s with RateLimit and no-store", name, w.Code, w.Body, w.Header(), x.status, x.body)
 		}
 	}
 }
 
-// A service that hides its thresholds from the headers doesn't tell them in the body.
+// A service that hides its thresholds from the headers doesn't reveal them in the body.
 func TestNoDraftTellsNoThreshold(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody, httpmw.Responses{Draft: httpmw.NoDraft})
 	for status, cost := range map[int]int64{429: 37, 400: 38} {
@@ -246,7 +248,7 @@ func TestNoDraftTellsNoThreshold(t *testing.T) {
 		h := limits.Rule("api", "37/day", costs).Wrap(http.NotFoundHandler())
 		send(h, "GET", "/")
 		if w := send(h, "GET", "/"); w.Code != status || strings.Contains(w.Body.String(), "37") {
-			t.Errorf("%d %s", w.Code, w.Body)
+			t.Errorf("GET / = %d %s, want %d without the limit's count", w.Code, w.Body, status)
 		}
 	}
 }
@@ -272,7 +274,7 @@ func TestResponsesAreInherited(t *testing.T) {
 		w := send(h, "GET", "/")
 		hasHeaders := w.Header().Get("X-RateLimit-Limit") == "1" && w.Header().Get("RateLimit-Limit") == "1"
 		if !hasHeaders || !strings.Contains(w.Body.String(), tt.body) {
-			t.Errorf("case %d: %v %s", i, w.Header(), w.Body)
+			t.Errorf("case %d: response = %v %s, want a limit of 1 in both headers, and %q in the body", i, w.Header(), w.Body, tt.body)
 		}
 	}
 }
@@ -281,6 +283,6 @@ func TestNoDraftInheritsNoXFields(t *testing.T) {
 	limits := httpmw.New(newNode(t), everybody, httpmw.Responses{X: httpmw.XRateLimit()})
 	h := limits.Rule("login", "5/day", httpmw.Responses{Draft: httpmw.NoDraft}).Wrap(silent())
 	if w := send(h, "GET", "/"); w.Header().Get("X-RateLimit-Limit") != "" {
-		t.Errorf("the response tells the limit: %v", w.Header())
+		t.Errorf("header = %v, want no X-RateLimit-Limit", w.Header())
 	}
 }

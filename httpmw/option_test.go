@@ -29,7 +29,7 @@ func TestCosts(t *testing.T) {
 	} {
 		w := send(newLimit(newNode(t), bucket.MustRule("rule", "10/day"), everybody, x.opts...)(login), "GET", "/", "Password", x.password)
 		if !strings.HasPrefix(w.Header().Get("RateLimit"), fmt.Sprintf(`"10 per 1 day";r=%d;t=`, x.left)) {
-			t.Errorf("%s: got %d %v", name, w.Code, w.Header())
+			t.Errorf("%s: GET / = %d %v, want RateLimit with r=%d", name, w.Code, w.Header(), x.left)
 		}
 	}
 }
@@ -45,13 +45,13 @@ func TestCostBy(t *testing.T) {
 	}{{"4", 200, 6}, {"exempt", 200, 6}, {"7", 429, 6}, {"-1", 400, 6}, {"many", 400, 6}, {"11", 400, 6}, {"6", 200, 0}, {"0", 200, 0}, {"1", 429, 0}} {
 		w := send(h, "GET", "/", "X-Cost", x.cost)
 		if left := remaining(t, node, rule, "everybody"); w.Code != x.status || left != x.left {
-			t.Errorf("request %d with cost %q: got %d, and %d tokens are left", i, x.cost, w.Code, left)
+			t.Errorf("request %d with cost %q: got %d, and %d tokens are left; want %d and %d", i, x.cost, w.Code, left, x.status, x.left)
 		}
 		if unlimited := x.cost == "exempt" || x.cost == "-1" || x.cost == "many"; unlimited == (w.Header().Get("RateLimit") != "") {
-			t.Errorf("request %d: %v", i, w.Header())
+			t.Errorf("request %d: header = %v, want RateLimit in it: %t", i, w.Header(), !unlimited)
 		}
 		if unknown := x.cost == "-1" || x.cost == "many"; unknown && !strings.Contains(w.Body.String(), "the cost of the request can't be determined") {
-			t.Errorf("request %d: %s", i, w.Body)
+			t.Errorf("request %d: body = %s, want it to report an unknown cost", i, w.Body)
 		}
 		if never := x.cost == "11"; never && w.Header().Get("Retry-After") != "" {
 			t.Errorf("Retry-After for a request that can never pass: %v", w.Header())
@@ -65,7 +65,7 @@ func TestRuleBy(t *testing.T) {
 	h := httpmw.New(newNode(t), everybody).RuleBy(func(r *http.Request) *bucket.Rule { return plans[r.Header.Get("Plan")] }).Wrap(silent())
 	for plan, want := range map[string]string{"free": `"1 per 1 minute";q=1;w=60`, "one": `"1 concurrent";q=1;qu="concurrent-requests"`, "staff": ""} {
 		if w := send(h, "GET", "/", "Plan", plan); w.Code != 200 || w.Header().Get("RateLimit-Policy") != want {
-			t.Errorf("%s: got %d %v", plan, w.Code, w.Header())
+			t.Errorf("plan %s: GET / = %d %v, want 200 with the policy %q", plan, w.Code, w.Header(), want)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestExemptions(t *testing.T) {
 	} {
 		w := send(h, x.method, x.target, x.headers...)
 		if w.Code != x.status || (w.Header().Get("RateLimit") == "") != (x.status == 200) {
-			t.Errorf("request %d: got %d %v", i, w.Code, w.Header())
+			t.Errorf("request %d: got %d %v, want %d, with RateLimit unless that is 200", i, w.Code, w.Header(), x.status)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestExcept(t *testing.T) {
 		limited := strings.Join(x.limited, " ")
 		for _, target := range []string{"/items/1", "/static/a.css", "/login", "/nothing"} {
 			if w := send(h, "GET", target); (w.Code == 429) != strings.Contains(limited, target) {
-				t.Errorf("%s: %s got %d", name, target, w.Code)
+				t.Errorf("%s: GET %s = %d, want 429 exactly for %q", name, target, w.Code, limited)
 			}
 		}
 	}
@@ -156,10 +156,10 @@ func TestPreflights(t *testing.T) {
 	} {
 		send(x.h, "PUT", "/")
 		if w := send(x.h, "OPTIONS", "/", preflight...); w.Code != x.preflight {
-			t.Errorf("%s: a preflight got %d", name, w.Code)
+			t.Errorf("%s: a preflight got %d, want %d", name, w.Code, x.preflight)
 		}
 		if w := send(x.h, "OPTIONS", "/"); w.Code != x.options {
-			t.Errorf("%s: OPTIONS got %d", name, w.Code)
+			t.Errorf("%s: OPTIONS got %d, want %d", name, w.Code, x.options)
 		}
 	}
 }
@@ -173,8 +173,9 @@ func TestUploads(t *testing.T) {
 	}{{-1, 411}, {10 << 20, 400}, {0, 200}, {60 << 10, 200}, {60 << 10, 429}, {1, 200}, {39 << 10, 200}, {1, 429}} {
 		r, w := httptest.NewRequest("PUT", "/", strings.NewReader("x")), httptest.NewRecorder()
 		r.ContentLength = x.length
-		if h.ServeHTTP(w, r); w.Code != x.status {
-			t.Errorf("upload %d of %d bytes: got %d %s", i, x.length, w.Code, w.Body)
+		h.ServeHTTP(w, r)
+		if w.Code != x.status {
+			t.Errorf("upload %d of %d bytes: got %d %s, want %d", i, x.length, w.Code, w.Body, x.status)
 		}
 	}
 }
@@ -204,7 +205,7 @@ func TestUploadsOnTheWire(t *testing.T) {
 		w := httptest.NewRecorder()
 		httpmw.New(newNode(t), everybody).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
 		if w.Code != x.status || read != x.read {
-			t.Errorf("%s: got %d after %d bytes", name, w.Code, read)
+			t.Errorf("%s: upload = %d after %d bytes, want %d after %d", name, w.Code, read, x.status, x.read)
 		}
 	}
 }

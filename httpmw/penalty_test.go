@@ -52,7 +52,7 @@ func testPenalty(t *testing.T) {
 			name = "banned"
 		}
 		if p.Type != "https://iana.org/assignments/http-problem-types#"+x.problem || !reflect.DeepEqual(p.Violated, []string{name}) {
-			t.Errorf("request %d: %s", i, w.Body)
+			t.Errorf("request %d: body = %s, want the type %s and the violated policy %q", i, w.Body, x.problem, name)
 		}
 	}
 }
@@ -62,11 +62,11 @@ func TestPenaltyOfAGroup(t *testing.T) {
 	group := httpmw.New(newNode(t), everybody).SharedPenalty("abuse", "1/day")
 	fast := group.Rule("fast", "100/hour").Wrap(silent())
 	if got := send(fast, "GET", "/").Header().Get("RateLimit-Policy"); got != `"100 per 1 hour";q=100;w=3600` {
-		t.Errorf("got %s", got)
+		t.Errorf("RateLimit-Policy = %s, want only 100 per 1 hour", got)
 	}
 	wantStatuses(t, group.Rule("slow", "1/hour").Wrap(silent()), []string{"/"}, 200, 429)
 	if w := send(fast, "GET", "/"); w.Code != 429 || !strings.Contains(w.Body.String(), "abnormal-usage-detected") {
-		t.Errorf("got %d %s", w.Code, w.Body)
+		t.Errorf("GET / = %d %s, want 429 with abnormal-usage-detected", w.Code, w.Body)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestPenaltyOfACost(t *testing.T) {
 		status int
 	}{{"11", 400}, {"11", 400}, {"1", 200}, {"11", 400}, {"1", 429}} {
 		if w := send(h, "GET", "/", "X-Cost", x.cost); w.Code != x.status {
-			t.Errorf("request %d: got %d", i, w.Code)
+			t.Errorf("request %d: status = %d, want %d", i, w.Code, x.status)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func readDocument(t tester, w *httptest.ResponseRecorder) document {
 	decoder := json.NewDecoder(w.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&d); err != nil {
-		t.Fatalf("the body: %v", err)
+		t.Fatalf("Decode(body) = %v, want no error", err)
 	}
 	if decoder.More() {
 		t.Fatalf("the body has more than one document")
@@ -77,7 +77,7 @@ func TestProblemMatchesTheHeaders(t *testing.T) {
 		_, limit := checkFields(t, w.Header())
 		d := readDocument(t, w)
 		if w.Code != want || len(d.Violated) != 1 || d.Violated[0] != limit.value {
-			t.Fatalf("%d %+v, but %v", w.Code, d, limit)
+			t.Fatalf("GET / = %d %+v, want only %v as violated, and status %d", w.Code, d, limit, want)
 		}
 	})
 }

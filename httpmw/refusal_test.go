@@ -42,7 +42,7 @@ func TestRefusedWithoutADecision(t *testing.T) {
 	} {
 		w := send(httpmw.New(x.limiter, x.key, responses).Rule("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
 		if w.Code != x.status || got.Status != x.status || got.Rule != x.rule || (got.Err == nil) != (x.rule != "") {
-			t.Errorf("%s: got %d, %+v", name, w.Code, got)
+			t.Errorf("%s: GET / = %d with Refusal %+v, want %d and rule %q, or Err without a rule", name, w.Code, got, x.status, x.rule)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestTooExpensiveRequests(t *testing.T) {
 		h := httpmw.New(newNode(t), everybody, httpmw.CostBy(byHeader)).Rule("rule", strings.TrimSuffix(text, "; ")).Wrap(silent())
 		w := send(h, "GET", "/", "X-Cost", x.cost)
 		if w.Code != x.status || w.Header().Get("Retry-After") != "" || !strings.Contains(w.Body.String(), x.detail) {
-			t.Errorf("%s: a cost of %s got %d %v %s", text, x.cost, w.Code, w.Header(), w.Body)
+			t.Errorf("%s: a cost of %s got %d %v %s, want %d with %q and no Retry-After", text, x.cost, w.Code, w.Header(), w.Body, x.status, x.detail)
 		}
 	}
 }
@@ -89,13 +89,13 @@ func TestDenialsAreSmall(t *testing.T) {
 		// About 40 are normal, and some more under the race detector. One for each part of the
 		// input would be thousands.
 		if n := testing.AllocsPerRun(5, func() { h.ServeHTTP(httptest.NewRecorder(), r) }); n > 200 {
-			t.Errorf("%s: %v allocations", name, n)
+			t.Errorf("%s: ServeHTTP() made %v allocations, want at most 200", name, n)
 		}
 		h.ServeHTTP(w, r)
 		var size bytes.Buffer
 		_ = w.Result().Write(&size)
 		if size.Len() > 1000 {
-			t.Errorf("%s: %d bytes", name, size.Len())
+			t.Errorf("%s: the response has %d bytes, want at most 1000", name, size.Len())
 		}
 	}
 }
@@ -143,7 +143,7 @@ func checkRefusal(t *testing.T, w *httptest.ResponseRecorder, status int, body s
 		"X-Content-Type-Options": {"nosniff"},
 	}
 	if w.Code != status || !reflect.DeepEqual(w.Header(), want) {
-		t.Errorf("got %d %v, want %d %v", w.Code, w.Header(), status, want)
+		t.Errorf("response = %d %v, want %d %v", w.Code, w.Header(), status, want)
 	}
 	if got := w.Body.String(); got != body+"\n" {
 		t.Errorf("got body\n%swant\n%s", got, body)
@@ -167,7 +167,7 @@ func TestDenialOverHTTP(t *testing.T) {
 		body, err := io.ReadAll(response.Body)
 		response.Body.Close()
 		if err != nil || response.StatusCode != http.StatusTooManyRequests {
-			t.Errorf("%s: %d, %v", method, response.StatusCode, err)
+			t.Errorf("%s request = %d, %v; want 429", method, response.StatusCode, err)
 		}
 		length, err := strconv.Atoi(response.Header.Get("Content-Length"))
 		if err != nil || (len(body) != length) != (method == "HEAD") || method == "HEAD" && len(body) > 0 {
@@ -177,7 +177,7 @@ func TestDenialOverHTTP(t *testing.T) {
 		headers[method] = response.Header
 	}
 	if !reflect.DeepEqual(headers["HEAD"], headers["GET"]) || !reflect.DeepEqual(headers["POST"], headers["GET"]) {
-		t.Errorf("the headers differ: %v", headers)
+		t.Errorf("headers = %v, want the same for HEAD, GET and POST", headers)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestStatusByFailurePolicy(t *testing.T) {
 		rule := bucket.MustRule("rule", "10/minute", bucket.WithFailurePolicy(policy))
 		w := send(newLimit(always(t, denied), rule, everybody)(silent()), "GET", "/")
 		if w.Code != want || w.Header().Get("Retry-After") != "1" || w.Header().Get("Cache-Control") != "no-store" {
-			t.Errorf("%v: got %d %v, want %d", policy, w.Code, w.Header(), want)
+			t.Errorf("policy %v: GET / = %d %v, want %d with Retry-After 1 and no-store", policy, w.Code, w.Header(), want)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestKeyFromTheBody(t *testing.T) {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		httpmw.New(newNode(t), key).Rule("login", "1/hour").Wrap(greet).ServeHTTP(w, r)
 		if w.Body.String() != "alice" {
-			t.Errorf("%s: got %q", name, w.Body)
+			t.Errorf("%s: body = %q, want alice", name, w.Body)
 		}
 	}
 }
@@ -56,13 +56,15 @@ func TestSharedRequest(t *testing.T) {
 	for range 4 {
 		all.Go(func() {
 			w := httptest.NewRecorder()
-			if h.ServeHTTP(w, r); w.Code == http.StatusOK {
+			h.ServeHTTP(w, r)
+			if w.Code == http.StatusOK {
 				served.Add(1)
 			}
 		})
 	}
-	if all.Wait(); served.Load() != 2 {
-		t.Errorf("%d were served", served.Load())
+	all.Wait()
+	if served.Load() != 2 {
+		t.Errorf("%d requests were served, want 2", served.Load())
 	}
 }
 
@@ -87,6 +89,6 @@ func TestOuterLayersSeeWhatTheHandlerHasFound(t *testing.T) {
 	r := httptest.NewRequest("POST", "/items/1", nil)
 	httpmw.New(newNode(t), everybody).Rule("api", "1/hour").Wrap(mux).ServeHTTP(httptest.NewRecorder(), r)
 	if r.Pattern != "/items/{id}" || r.MultipartForm != form {
-		t.Errorf("got the pattern %q and the form %v", r.Pattern, r.MultipartForm)
+		t.Errorf("got the pattern %q and the form %v, want /items/{id} and %v", r.Pattern, r.MultipartForm, form)
 	}
 }

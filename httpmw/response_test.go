@@ -50,8 +50,9 @@ func TestOnlyStatusSeesTheFinalStatus(t *testing.T) {
 			node := newNode(t)
 			calls := 0
 			h := newLimit(node, rule, everybody, httpmw.CostAfter(func(status int, _ http.Header) int64 {
-				if calls++; status != x.status {
-					t.Errorf("%s: status %d", name, status)
+				calls++
+				if status != x.status {
+					t.Errorf("%s: CostAfter got status %d, want %d", name, status, x.status)
 				}
 				if charged {
 					return 1
@@ -62,7 +63,7 @@ func TestOnlyStatusSeesTheFinalStatus(t *testing.T) {
 			func() {
 				defer func() {
 					if got := recover(); (got != nil) != strings.Contains(name, "panic") {
-						t.Errorf("%s: got the panic %v", name, got)
+						t.Errorf("%s: recover() = %v, want a panic exactly if the handler panics", name, got)
 					}
 				}()
 				h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
@@ -72,7 +73,7 @@ func TestOnlyStatusSeesTheFinalStatus(t *testing.T) {
 				want = 4
 			}
 			if left := remaining(t, node, rule, "everybody"); calls != 1 || left != want || !strings.Contains(w.Header().Get("RateLimit"), fmt.Sprintf("r=%d", want)) {
-				t.Errorf("%s, charged %t: %d calls, %d tokens are left, %v", name, charged, calls, left, w.Header())
+				t.Errorf("%s, charged %t: %d calls, %d tokens are left, %v; want 1 call and %d tokens", name, charged, calls, left, w.Header(), want)
 			}
 		}
 	}
@@ -99,7 +100,7 @@ func TestOnlyStatusWithAStream(t *testing.T) {
 		}
 		defer response.Body.Close()
 		if response.StatusCode != 200 || response.Header.Get("RateLimit") != `"1 per 1 hour";r=1;t=0` {
-			t.Errorf("got %d %v", response.StatusCode, response.Header)
+			t.Errorf("response = %d %v, want 200 with RateLimit r=1;t=0", response.StatusCode, response.Header)
 		}
 	}
 }
@@ -109,12 +110,12 @@ func TestNoHijack(t *testing.T) {
 	h := newLimit(newNode(t), bucket.MustRule("rule", "5/hour"), everybody, httpmw.OnlyStatus(http.StatusUnauthorized))(
 		http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if _, _, err := http.NewResponseController(w).Hijack(); !errors.Is(err, http.ErrNotSupported) {
-				t.Errorf("got %v", err)
+				t.Errorf("Hijack() = %v, want ErrNotSupported", err)
 			}
 			w.WriteHeader(http.StatusNotImplemented)
 		}))
 	if w := send(h, "GET", "/"); w.Code != http.StatusNotImplemented {
-		t.Errorf("got %d", w.Code)
+		t.Errorf("GET / = %d, want 501", w.Code)
 	}
 }
 
@@ -135,7 +136,7 @@ func TestCopyToTheResponse(t *testing.T) {
 		defer response.Body.Close()
 		got, err := io.ReadAll(response.Body)
 		if string(got) != body || err != nil || response.Header.Get("RateLimit") == "" || (response.StatusCode == 502) != (body == "") {
-			t.Errorf("%d bytes: got %d %v with %d bytes, %v", len(body), response.StatusCode, response.Header, len(got), err)
+			t.Errorf("%d bytes: got %d %v with %d bytes, %v; want the whole body, RateLimit, and 502 exactly for an empty body", len(body), response.StatusCode, response.Header, len(got), err)
 		}
 	}
 }
@@ -161,7 +162,7 @@ func TestFlushThroughAnOuterLayer(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if response.Header.Get("RateLimit") == "" {
-		t.Errorf("got %v", response.Header)
+		t.Errorf("header = %v, want RateLimit in it", response.Header)
 	}
 }
 

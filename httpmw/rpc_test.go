@@ -34,14 +34,14 @@ func TestDenialsOfCalls(t *testing.T) {
 	} {
 		w := send(h, c.method, c.target, c.headers...)
 		if w.Code != c.status || w.Header().Get("Content-Type") != c.contentType || !strings.Contains(w.Body.String(), c.body) {
-			t.Errorf("%+v: got %d %v %q", c, w.Code, w.Header(), w.Body)
+			t.Errorf("send(%+v) = %d %v %q, want the case's status, content type and body", c, w.Code, w.Header(), w.Body)
 		}
 		if c.body != "" {
 			continue
 		}
 		pushback, _ := time.ParseDuration(w.Header().Get("Grpc-Retry-Pushback-Ms") + "ms")
 		if w.Header().Get("Grpc-Status") != "8" || pushback < time.Hour/2 || w.Body.Len() > 0 {
-			t.Errorf("%+v: got %v %q", c, w.Header(), w.Body)
+			t.Errorf("send(%+v) = %v %q, want Grpc-Status 8, a pushback of at least 30m and no body", c, w.Header(), w.Body)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestStatusInTheTrailers(t *testing.T) {
 		}))
 		send(h, "POST", "/")
 		if charged := remaining(t, node, rule, "everybody") == 4; charged != c.charged {
-			t.Errorf("%s: charged %t", name, charged)
+			t.Errorf("%s: charged = %t, want %t", name, charged, c.charged)
 		}
 	}
 }
@@ -77,10 +77,10 @@ func TestStatusInTheTrailers(t *testing.T) {
 func TestOnlyCallsAreRefusedWith200(t *testing.T) {
 	h := httpmw.New(newNode(t), everybody).Rule("none", "0/second").Wrap(unserved(t))
 	if w := send(h, "GET", "/", "Content-Type", "application/grpc"); w.Code != 429 {
-		t.Errorf("GET: got %d", w.Code)
+		t.Errorf("GET as gRPC = %d, want 429", w.Code)
 	}
 	if w := send(h, "POST", "/", "Content-Type", "application/grpc"); w.Code != 200 || w.Header().Get("Grpc-Status") != "8" {
-		t.Errorf("POST: got %d %v", w.Code, w.Header())
+		t.Errorf("POST as gRPC = %d %v, want 200 with Grpc-Status 8", w.Code, w.Header())
 	}
 }
 

@@ -41,7 +41,7 @@ func TestRunningRequests(t *testing.T) {
 				`"title":"Request cannot be satisfied as assigned quota has been exceeded","status":429,` +
 				`"detail":"2 concurrent","violated-policies":["2 concurrent"]}` + "\n"
 			if w.Code != http.StatusTooManyRequests || w.Body.String() != want {
-				t.Errorf("got %d %s", w.Code, w.Body)
+				t.Errorf("response = %d %s, want 429 %s", w.Code, w.Body, want)
 			}
 		}
 		time.Sleep(time.Second)
@@ -49,13 +49,13 @@ func TestRunningRequests(t *testing.T) {
 		for i, limit := range []string{`"2 concurrent";r=1`, `"2 concurrent";r=0`} {
 			w := responses[i].Load()
 			if w.Code != http.StatusNoContent {
-				t.Errorf("request %d got %d", i, w.Code)
+				t.Errorf("request %d got %d, want 204", i, w.Code)
 			}
 			checkHeader(t, w.Header(), "Ratelimit-Policy", policy)
 			checkHeader(t, w.Header(), "Ratelimit", []string{limit})
 		}
 		if n := freeSlots(t, node, rule, "everybody"); n != 2 {
-			t.Errorf("%d slots are free at the end", n)
+			t.Errorf("%d slots are free at the end, want 2", n)
 		}
 	})
 }
@@ -88,15 +88,15 @@ func TestHangUp(t *testing.T) {
 	}()
 	<-arrived
 	if n := freeSlots(t, node, rule, "everybody"); n != 0 {
-		t.Errorf("%d slots are free while the request runs", n)
+		t.Errorf("%d slots are free while the request runs, want 0", n)
 	}
 	hangUp()
 	if err := <-response; !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("request error = %v, want context.Canceled", err)
 	}
 	server.Close() // waits for the handlers
 	if n := freeSlots(t, node, rule, "everybody"); n != 1 {
-		t.Errorf("%d slots are free at the end", n)
+		t.Errorf("%d slots are free at the end, want 1", n)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestSlotBehindFibersMiddlewareAdaptor(t *testing.T) {
 	h := httpmw.New(node, everybody, logTo(&log)).With(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(fastHTTPContext{t.Context()}, "GET", "/", nil))
 	if free := freeSlots(t, node, slots, "everybody"); free != 1 || !strings.Contains(log.String(), "docs/http.md#fiber") {
-		t.Errorf("%d slots are free; log: %s", free, &log)
+		t.Errorf("%d slots are free; log: %s; want 1 and the warning about Fiber", free, &log)
 	}
 }
 
@@ -121,6 +121,6 @@ func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 	limits := httpmw.New(node, everybody).With(slots).Rule("rule", "9/hour", httpmw.CostAfter(func(int, http.Header) int64 { panic("no cost") }))
 	p := recoverFrom(limits.Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	if free := freeSlots(t, node, slots, "everybody"); p == nil || free != 1 {
-		t.Errorf("%d slots are free after the panic %v", free, p)
+		t.Errorf("%d slots are free after the panic %v, want 1 after a panic", free, p)
 	}
 }

@@ -26,7 +26,7 @@ import (
 )
 
 // server refuses calls with the given errors in order, and accepts all further calls. A server
-// notes the time of each call.
+// records the time of each call.
 type server struct {
 	testgrpc.UnimplementedTestServiceServer
 	refusals []error
@@ -173,7 +173,7 @@ func TestInterceptor(t *testing.T) {
 					t.Errorf("%d messages, %v; want %d and %v", n, err, tt.received, tt.code)
 				}
 				if _, err := unary(t.Context(), client); err != nil {
-					t.Errorf("the second call: %v", err)
+					t.Errorf("second call = %v, want nil", err)
 				}
 				if !slices.Equal(provider.times, tt.times) {
 					t.Errorf("calls at %v, want %v", provider.times, tt.times)
@@ -201,12 +201,12 @@ func TestInterceptorErrors(t *testing.T) {
 				t.Error(err)
 			}
 			if _, err := call(within, client); status.Code(err) != codes.DeadlineExceeded || !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("a turn after the deadline: %v", err)
+				t.Errorf("call with a turn after the deadline = %v, want DeadlineExceeded", err)
 			}
 		}
 		cost = 2
 		if _, err := unary(within, client); status.Code(err) != codes.ResourceExhausted || !errors.Is(err, bucket.ErrNever) {
-			t.Errorf("a cost above the capacity: %v", err)
+			t.Errorf("unary(cost above the capacity) = %v, want ResourceExhausted with ErrNever", err)
 		}
 		if len(provider.times) != 3 {
 			t.Errorf("the provider got %d calls, want 3", len(provider.times))

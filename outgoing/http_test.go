@@ -19,7 +19,7 @@ import (
 )
 
 // provider answers with the given responses in order, and repeats the last response. A provider
-// notes the time and the body of each request.
+// records the time and the body of each request.
 type provider struct {
 	answers []http.Response
 	began   time.Time
@@ -168,7 +168,7 @@ func TestTransport(t *testing.T) {
 				}
 				for _, body := range p.bodies {
 					if body != p.bodies[0] || (body == "") != (tt.body == nil) {
-						t.Errorf("the provider got the bodies %q", p.bodies)
+						t.Errorf("the provider got the bodies %q, want the request's body each time", p.bodies)
 					}
 				}
 			})
@@ -206,7 +206,7 @@ func TestTransportErrors(t *testing.T) {
 				continue
 			}
 			if err == nil || !strings.Contains(err.Error(), tt.text) || tt.err != nil && !errors.Is(err, tt.err) {
-				t.Errorf("case %d: %v", i, err)
+				t.Errorf("case %d: Post() = %v, want an error with %q (cause: %v)", i, err, tt.text, tt.err)
 			}
 			var timeout interface{ Timeout() bool }
 			if !errors.As(err, &timeout) || timeout.Timeout() != (tt.err == context.DeadlineExceeded) {
@@ -254,7 +254,7 @@ func TestRefusalWithASlowBody(t *testing.T) {
 		}
 		_ = w.Body.Close()
 		if !slices.Equal(p.times, []time.Duration{0, 2 * time.Second}) {
-			t.Errorf("requests at %v", p.times)
+			t.Errorf("requests at %v, want [0s 2s]", p.times)
 		}
 	})
 }
@@ -278,14 +278,14 @@ func TestOnlySafeRequestsAreResent(t *testing.T) {
 				r.Header.Set("Idempotency-Key", tt.key)
 				w, err := transport.RoundTrip(r)
 				if err != nil || w.StatusCode != refusal.StatusCode || len(p.times) != tt.sent {
-					t.Errorf("%+v, status %d: sent %d times: %v, %v", tt, refusal.StatusCode, len(p.times), w, err)
+					t.Errorf("%+v, status %d: sent %d times: %v, %v; want that status after %d tries", tt, refusal.StatusCode, len(p.times), w, err, tt.sent)
 				}
 			})
 		}
 	}
 }
 
-// No caller hangs in a long pause: the first gets the refusal, and the others hear of the pause.
+// No caller hangs in a long pause: the first gets the refusal, and the others learn of the pause.
 func TestLongPause(t *testing.T) {
 	for _, pause := range []time.Duration{3 * time.Minute, 50 * time.Minute, 24 * time.Hour} {
 		for _, losesBlocks := range []bool{false, true} {
@@ -300,16 +300,16 @@ func TestLongPause(t *testing.T) {
 					other = first
 				}
 				if w, err := first.Get("https://api.example.com"); err != nil || w.StatusCode != 429 {
-					t.Fatal(w, err)
+					t.Fatalf("Get() = %v, %v; want status 429", w, err)
 				}
 				_, err := other.Get("https://api.example.com")
 				wait, ok := errors.AsType[*outgoing.WaitError](err)
 				if !ok || !wait.Paused || wait.RetryAfter != pause || time.Since(p.began) > 0 {
-					t.Errorf("a pause of %v: %v after %v", pause, err, time.Since(p.began))
+					t.Errorf("pause of %v: request error = %v after %v, want an immediate WaitError with that pause", pause, err, time.Since(p.began))
 				}
 				time.Sleep(pause - 30*time.Second)
 				if _, err := other.Get("https://api.example.com"); err != nil || !slices.Equal(p.times, []time.Duration{0, pause}) {
-					t.Errorf("near the end of %v: %v, requests at %v", pause, err, p.times)
+					t.Errorf("Get() near the end of a pause of %v = %v, with requests at %v; want nil, at 0s and at its end", pause, err, p.times)
 				}
 			})
 		}
@@ -401,7 +401,7 @@ func TestSlotOfARequest(t *testing.T) {
 				}
 				_ = second.Body.Close()
 				if p.times[1].Truncate(time.Second) != 10*time.Second {
-					t.Errorf("requests at %v", p.times)
+					t.Errorf("requests at %v, want the second at 10s", p.times)
 				}
 			})
 		})

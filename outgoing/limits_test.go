@@ -37,7 +37,7 @@ func TestLongestWait(t *testing.T) {
 			"a handler with MaxWait":    {inHTTP, 20 * s, 20 * s},
 		} {
 			if got := (&limits{maxWait: tt.maxWait}).longestWait(tt.ctx); got != tt.want {
-				t.Errorf("%s: %v, want %v", name, got, tt.want)
+				t.Errorf("%s: longestWait() = %v, want %v", name, got, tt.want)
 			}
 		}
 	})

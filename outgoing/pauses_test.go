@@ -14,12 +14,14 @@ func TestPausesAreBounded(t *testing.T) {
 			p.add(fmt.Sprint(i), time.Now().Add(time.Minute))
 		}
 		longer := time.Now().Add(time.Hour)
-		if p.add("0", longer); len(p.ends) != maxPauses || !p.end("0").Equal(longer) {
-			t.Errorf("%d pauses, and the first ends at %v", len(p.ends), p.end("0"))
+		p.add("0", longer)
+		if len(p.ends) != maxPauses || !p.end("0").Equal(longer) {
+			t.Errorf("%d pauses, and the first ends at %v; want %d and %v", len(p.ends), p.end("0"), maxPauses, longer)
 		}
 		time.Sleep(time.Minute)
-		if p.add("new", longer); len(p.ends) != 2 {
-			t.Errorf("%d pauses after most have ended", len(p.ends))
+		p.add("new", longer)
+		if len(p.ends) != 2 {
+			t.Errorf("%d pauses after most have ended, want 2", len(p.ends))
 		}
 	})
 }

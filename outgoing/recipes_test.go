@@ -309,7 +309,8 @@ func TestRefusedClientStopsNobodyElse(t *testing.T) {
 			c.begin(call)
 			time.Sleep(time.Second / 5)
 		}
-		if c.running.Wait(); c.answers.Load() != 3000 {
+		c.running.Wait()
+		if c.answers.Load() != 3000 {
 			s.Errorf("the others got %d of 3000 answers", c.answers.Load())
 		}
 	})
@@ -386,7 +387,7 @@ func TestOutageOfAModel(t *testing.T) {
 		}
 		usage, err := node.Usage(t.Context(), transport.Rule, "large")
 		if err != nil || usage.Limits[0].Used != 0 || time.Since(began) < 5*time.Minute {
-			t.Errorf("after %v: %+v, %v", time.Since(began), usage.Limits, err)
+			t.Errorf("after %v, Usage() = %+v, %v; want at least 5m and nothing used", time.Since(began), usage.Limits, err)
 		}
 	})
 }
@@ -507,7 +508,7 @@ func TestBackgroundCallsLetUsersPass(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			began := time.Now()
 			if err := user(ctx); err != nil || time.Since(began) > time.Second {
-				t.Errorf("%v after %v", err, time.Since(began))
+				t.Errorf("user() = %v after %v, want nil within 1s", err, time.Since(began))
 			}
 		}
 	})

@@ -74,7 +74,7 @@ func TestRetryAfter(t *testing.T) {
 			{answer(403, "RateLimit", `"a, \";r=0;t=5";r=4;t=6`), 0},
 		} {
 			if got := outgoing.RetryAfter(&tt.response); got != tt.want {
-				t.Errorf("%d %v: got %v, want %v", tt.response.StatusCode, tt.response.Header, got, tt.want)
+				t.Errorf("RetryAfter(%d %v) = %v, want %v", tt.response.StatusCode, tt.response.Header, got, tt.want)
 			}
 		}
 	})
@@ -91,7 +91,7 @@ func TestRetryAfterReadsGitHubsReason(t *testing.T) {
 		w.Body = io.NopCloser(strings.NewReader(body))
 		got := outgoing.RetryAfter(&w)
 		if left, _ := io.ReadAll(w.Body); got != want || string(left) != body {
-			t.Errorf("%.50s: a pause of %v, and %d bytes for the caller", body, got, len(left))
+			t.Errorf("RetryAfter(%.50s) = %v, leaving %d bytes; want %v and the whole body", body, got, len(left), want)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func FuzzRetryAfter(f *testing.F) {
 	f.Fuzz(func(t *testing.T, status int, after, date, limits, reset string) {
 		w := answer(status, "Retry-After", after, "Date", date, "RateLimit", limits, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", reset)
 		if d := outgoing.RetryAfter(&w); d < 0 || d > 365*24*time.Hour {
-			t.Errorf("%d %q: a pause of %v", status, w.Header, d)
+			t.Errorf("RetryAfter(%d %q) = %v, want between 0 and a year", status, w.Header, d)
 		}
 	})
 }

@@ -80,11 +80,11 @@ func TestOutcomes(t *testing.T) {
 
 				want, first := send(router, "/unlimited"), send(router, "/login")
 				if first.Code != want.Code || first.Body.String() != want.Body.String() {
-					t.Errorf("got %d %q, and without the limit %d %q", first.Code, first.Body, want.Code, want.Body)
+					t.Errorf("response to /login = %d %q, want %d %q as without the limit", first.Code, first.Body, want.Code, want.Body)
 				}
 				got := result{charged: send(router, "/login").Code == 429, warns: strings.Contains(log.String(), "stays charged")}
 				if got != tt.want {
-					t.Errorf("got %+v, want %+v", got, tt.want)
+					t.Errorf("outcome of /login = %+v, want %+v", got, tt.want)
 				}
 			})
 		}
@@ -107,11 +107,11 @@ func TestNotFound(t *testing.T) {
 	router.Use(ginmw.Middleware(limits.Rule("login", "1/hour", httpmw.OnlyStatus(401)).Rule("scans", "2/hour", httpmw.OnlyStatus(404))))
 	router.POST("/", ok)
 	if body := send(router, "/a").Body.String(); body != "404 page not found" {
-		t.Errorf("got %q", body)
+		t.Errorf("body of /a = %q, want gin's 404 page", body)
 	}
 	expect(t, router, "/ 200", "/ 200", "/b 404", "/c 429")
 	if log.Len() > 0 {
-		t.Errorf("logged %q", log)
+		t.Errorf("logged %q, want nothing", log)
 	}
 }
 

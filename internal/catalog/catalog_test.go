@@ -23,7 +23,7 @@ func TestList(t *testing.T) {
 		got = append(got, e.Source.Text)
 	}
 	if want := []string{"tenant", "user", "address", "user"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("listed sources = %q, want %q", got, want)
 	}
 }
 
@@ -35,6 +35,6 @@ func TestCatalogIsBounded(t *testing.T) {
 		Add(c, entry(fmt.Sprint(i), "one source"))
 	}
 	if n := len(List(c)); n != maxVariants+maxNames-1 {
-		t.Errorf("%d entries", n)
+		t.Errorf("List() returned %d entries, want %d", n, maxVariants+maxNames-1)
 	}
 }

@@ -33,22 +33,22 @@ func TestTimings(t *testing.T) {
 			}
 			_, denial, err := s.Admit(ctx, []RemoteCharge{{Rule: l.Rule, Key: "ann", Tokens: tt.tokens, Timing: tt.timing}}, NobodyWaits)
 			if isDenied := denial != nil; isDenied != tt.isDenied || err != nil {
-				s.t.Errorf("the denial is %+v; %v", denial, err)
+				s.t.Errorf("Admit() = %+v, %v; want denied: %t", denial, err, tt.isDenied)
 			}
 			s.wantLeft(l, "ann", tt.left)
 		})
 	}
 }
 
-// No call of a remote program reaches the ledger of another key.
+// No call of a remote program reaches the spent bucket of another key.
 func TestRemoteKeysAreEscaped(t *testing.T) {
-	simulate(t, "ledger", func(s *service) {
+	simulate(t, "spent bucket", func(s *service) {
 		ctx, l, key := s.t.Context(), newLimit("api", "10/hour"), spent.Key("ann")
 		if _, err := s.node.Adjust(ctx, l.Rule, key, 6); err != nil {
 			s.t.Fatal(err)
 		}
 		if d, err := s.Peek(ctx, l.Rule, key, 0); d.Remaining != 10 || err != nil {
-			s.t.Errorf("Peek returned %+v, %v", d, err)
+			s.t.Errorf("Peek() = %+v, %v; want 10 remaining", d, err)
 		}
 		if _, err := s.Adjust(ctx, l.Rule, key, 1); err != nil {
 			s.t.Error(err)
@@ -60,7 +60,7 @@ func TestRemoteKeysAreEscaped(t *testing.T) {
 	})
 }
 
-// stalePeek is a limiter whose looks deny, as if a token came back just after each.
+// stalePeek is a limiter whose peeks deny, as if a token came back just after each.
 type stalePeek struct{ bucket.Limiter }
 
 func (stalePeek) Peek(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
@@ -73,7 +73,7 @@ func TestLookUnderAPenaltyChargesNoToken(t *testing.T) {
 		s.use(stalePeek{s.node})
 		_, denial, err := s.Admit(s.t.Context(), []RemoteCharge{{Rule: l.Rule, Key: "ann", Timing: Later}}, NobodyWaits)
 		if denial != nil || err != nil {
-			s.t.Errorf("the denial is %+v; %v", denial, err)
+			s.t.Errorf("Admit(Later) = %+v, %v; want no denial", denial, err)
 		}
 		s.wantLeft(l, "ann", 10)
 	})

@@ -37,7 +37,7 @@ func TestDenial(t *testing.T) {
 			s.use(answering{Limiter: s.node, decisions: []bucket.Decision{x.first, x.second}})
 			_, got, err := s.admit(call{}, newLimit("first", "1/minute; policy deny"), newLimit("second", "1/hour; policy "+x.policy))
 			if err != nil || !reflect.DeepEqual(got, &x.want) {
-				s.t.Errorf("got %+v, %v, want %+v", got, err, x.want)
+				s.t.Errorf("admit() = %+v, %v; want %+v", got, err, x.want)
 			}
 		})
 	}
@@ -61,7 +61,7 @@ func TestPenaltyOfAGroup(t *testing.T) {
 			s.want(fast, call{user: "bob"}, ok)
 			time.Sleep(59 * time.Minute)
 			if _, d, _ := s.admit(eve, abuse); d == nil || !d.Penalized {
-				s.t.Errorf("got %+v", d)
+				s.t.Errorf("admit(eve) = %+v, want a denial by the penalty", d)
 			}
 			time.Sleep(time.Minute)
 			s.want(slow, eve, ok)
@@ -95,7 +95,7 @@ func TestHangingUpAvoidsNoPenalty(t *testing.T) {
 	s.wantLeft(abuse, "everybody", 0)
 }
 
-// A client that waits for RetryAfter passes, also if its denial has used a penalty up.
+// A client that waits for RetryAfter passes, even if its denial has used a penalty up.
 func TestRetryAfterIncludesPenalties(t *testing.T) {
 	simulate(t, "two denials", func(s *service) {
 		abuse, route := newLimit("abuse", "2/hour fixed", penalty), newLimit("slow", "1/minute")

@@ -25,7 +25,7 @@ func wantError(t *testing.T, key Key[call], c call, want error) {
 
 func uncalled(t *testing.T) Key[call] {
 	return Func(func(call) (string, error) {
-		t.Error("called")
+		t.Error("the key function was called, want it skipped")
 		return "", nil
 	})
 }
@@ -40,7 +40,7 @@ func TestAll(t *testing.T) {
 	}
 }
 
-// The place of the function keeps a client from the bucket of an address that it gives as its name.
+// The index of the function keeps a client from the bucket of an address that it gives as its name.
 func TestFirstOf(t *testing.T) {
 	wantKey(t, firstOf(byUser, uncalled(t)), call{user: "1:a"}, "0:1:a")
 	wantKey(t, firstOf(byUser, byAddress), call{address: "a"}, "1:a")
@@ -65,7 +65,7 @@ func TestCombinedKeysAreUnique(t *testing.T) {
 			x, _ := key.Of(a)
 			y, _ := key.Of(b)
 			if len(x) > maxKey || x != "" && (x == y) != areSame {
-				t.Fatalf("%s: got %q and %q", key.Source.Text, x, y)
+				t.Fatalf("%s: keys = %q and %q, want at most %d bytes, and equal: %t", key.Source.Text, x, y, maxKey, areSame)
 			}
 		}
 		check(All(byUser, byAddress), a == b)
@@ -81,7 +81,7 @@ func TestLongKeys(t *testing.T) {
 	a, _ := All(byUser, byAddress).Of(call{user: long + "a", address: "bc"})
 	b, _ := All(byUser, byAddress).Of(call{user: long + "ab", address: "c"})
 	if a == b || len(a) != 32 {
-		t.Errorf("got %q and %q", a, b)
+		t.Errorf("All(long parts) = %q and %q, want two different digests", a, b)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestWithMissing(t *testing.T) {
 		fmt.Errorf("%w: secret", ErrNoKey):          "refused",
 	} {
 		if got := WithMissing("refused", err); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("message for the client = %q, want %q", got, want)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func TestValidate(t *testing.T) {
 	} {
 		l := newLimit("api", x.text, x.opts...)
 		if errs := l.Validate(); len(errs) != min(len(x.want), 1) || !strings.Contains(fmt.Sprint(errs), x.want) {
-			t.Errorf("%s: got %v, want %q", x.text, errs, x.want)
+			t.Errorf("%s: Validate() = %v, want %q", x.text, errs, x.want)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestWith(t *testing.T) {
 	}{{"5/hour", false, true, 2}, {"5 concurrent", false, true, 1}, {"5/hour", true, false, 1}} {
 		l := base.With(bucket.MustRule("api", x.text), nil, x.isPenalty)
 		if l.PerRoute != x.perRoute || l.Cost != x.cost || l.Key.Of == nil || !l.skip(call{}) || l.Validate() != nil {
-			t.Errorf("%+v: got %+v", x, l)
+			t.Errorf("%+v: derived limit = %+v, want a valid one with the case's settings, the key and the skips", x, l)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestPaddingOfCredentials(t *testing.T) {
 func TestInvalidBase64HasNoKey(t *testing.T) {
 	for _, value := range []string{"Basic YTo-Pj4_", "Basic YTo+Pj4/A", "Basic YT=piYw==", "Basic YTpiYw==more", "Basic YT piYw==", "Basic YT!piYw=="} {
 		if got := HeaderKey("Authorization", value); got != "" {
-			t.Errorf("%q has the key %q", value, got)
+			t.Errorf("HeaderKey(Authorization, %q) = %q, want no key", value, got)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func TestParallelCallsByStatus(t *testing.T) {
 		simulate(t, name, func(s *service) {
 			api := newLimit("api", "10/minute fixed", x.opts...)
 			if got := atOnce(30, s.wrap(respond, api), call{status: x.status, duration: 20 * time.Millisecond}); got[x.status] != x.served {
-				s.t.Errorf("got %v", got)
+				s.t.Errorf("atOnce(30) = %v, want %d with status %d", got, x.served, x.status)
 			}
 			s.wantLeft(api, "everybody", x.left)
 		})
@@ -65,7 +65,7 @@ func (l *peeking) Peek(ctx context.Context, rule *bucket.Rule, key string, token
 	return l.Limiter.Peek(ctx, rule, key, tokens)
 }
 
-// Only a call that has run for long corrects the ledger, which costs a further message.
+// Only a call that has run for long corrects the spent bucket, which costs a further message.
 func TestQuickCallsDontReadTheLedger(t *testing.T) {
 	for duration, want := range map[time.Duration]int{time.Second: 0, longRun: 1} {
 		simulate(t, duration.String(), func(s *service) {
@@ -101,7 +101,7 @@ func TestDeniedCallsWaitForResponses(t *testing.T) {
 			synctest.Wait()
 			s.want(h, s.within(x.timeout), x.status)
 			if waited := time.Since(start); waited != x.waited {
-				s.t.Errorf("waited %v", waited)
+				s.t.Errorf("waited %v, want %v", waited, x.waited)
 			}
 			first.Wait()
 		})
@@ -121,8 +121,9 @@ func TestWaitingGuessesAreCounted(t *testing.T) {
 				}
 			})
 		}
-		if all.Wait(); guesses.Load() != 5 {
-			s.t.Errorf("%d guesses", guesses.Load())
+		all.Wait()
+		if guesses.Load() != 5 {
+			s.t.Errorf("%d guesses were served, want 5", guesses.Load())
 		}
 	})
 }
@@ -142,7 +143,7 @@ func TestBlockedKeyDoesNotQueue(t *testing.T) {
 			synctest.Wait()
 			s.wantAll(3, h, good("v"), denied)
 			if waited := time.Since(start); waited > after+50*time.Millisecond {
-				s.t.Errorf("denied after %v", waited)
+				s.t.Errorf("denied after %v, want at most 50ms more than %v", waited, after)
 			}
 			time.Sleep(2 * time.Minute)
 			s.wantAll(12, h, good("v"), ok)
@@ -162,7 +163,7 @@ func TestGoodLoginsQueueAfterReset(t *testing.T) {
 	})
 }
 
-// Keys that look like the keys of ledgers share nothing with other keys, or with each other.
+// Keys that look like the keys of spent buckets share nothing with other keys, or with each other.
 func TestNoKeyNamesALedger(t *testing.T) {
 	simulate(t, "five users", func(s *service) {
 		const prefix = "\x00ledger\x00"
@@ -184,7 +185,7 @@ func TestQueueLearnsOfSpentTokens(t *testing.T) {
 			s.want(s.wrap(respond, newLimit("login", text)), call{}, ok, ok)
 			s.want(s.wrap(respond, newLimit("login", text, only(wrong))), call{}, denied, denied, denied)
 			if waited := time.Since(start); waited != 5*time.Second {
-				s.t.Errorf("three calls have waited %v", waited)
+				s.t.Errorf("three calls waited %v, want 5s", waited)
 			}
 		})
 	}
@@ -214,7 +215,7 @@ func TestQueueRecoversFromAWaitInVain(t *testing.T) {
 	}
 }
 
-// A call holds no slot while it queues, also if it goes on from one limit's queue to another's.
+// A call holds no slot while it queues, even if it goes on from one limit's queue to another's.
 func TestQueuedCallHoldsNoSlot(t *testing.T) {
 	simulate(t, "two queues", func(s *service) {
 		slots := newLimit("slots", "9 concurrent")
@@ -267,7 +268,7 @@ func TestQueues(t *testing.T) {
 		}
 		all.Wait()
 		if !slices.Equal(order, []int{0, 1, 3}) || len(qs.byKey) > 0 {
-			t.Errorf("the order is %v, and %d queues are left", order, len(qs.byKey))
+			t.Errorf("the order is %v, and %d queues are left; want [0 1 3] and none", order, len(qs.byKey))
 		}
 	})
 }
@@ -279,7 +280,7 @@ func TestQueuesAreBounded(t *testing.T) {
 		leave, _ = qs.enter(t.Context(), queueKey{"login", fmt.Sprint(i)})
 	}
 	if _, ok := qs.enter(t.Context(), queueKey{"login", "ann"}); ok || len(qs.byKey) != maxQueued {
-		t.Errorf("%d queues", len(qs.byKey))
+		t.Errorf("with %d queues, enter() = %t; want %d queues and false", len(qs.byKey), ok, maxQueued)
 	}
 	leave()
 	if _, ok := qs.enter(t.Context(), queueKey{"login", "bob"}); !ok {
@@ -292,6 +293,6 @@ func TestOneKeyLeavesRoomInTheQueues(t *testing.T) {
 	for qs.grow(queueKey{"login", "eve"}, 1) != nil {
 	}
 	if qs.total != maxQueued/2 || qs.grow(queueKey{"login", "ann"}, 1) == nil {
-		t.Errorf("one key has taken %d places", qs.total)
+		t.Errorf("one key queued %d requests, want %d and room for another key", qs.total, maxQueued/2)
 	}
 }

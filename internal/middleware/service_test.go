@@ -19,11 +19,11 @@ func TestRegister(t *testing.T) {
 		isValid bool
 	}{{"5/hour", true}, {"5 per hour", true}, {"6/hour", false}, {"5/hour fixed", false}, {"5/hour; policy deny", false}, {"5/hour; penalty 1/day", false}} {
 		if err := s.Register(bucket.MustRule("api", x.text), everybody.Source); (err == nil) != x.isValid {
-			t.Errorf("%s: got %v", x.text, err)
+			t.Errorf("Register(%s) = %v, want success: %t", x.text, err, x.isValid)
 		}
 	}
 	if err := s.Register(nil, byUser.Source); err != nil || len(catalog.List(s.node)) != 2 {
-		t.Errorf("got %v, and the catalog %v", err, catalog.List(s.node))
+		t.Errorf("Register(nil) = %v with the catalog %v, want nil and 2 entries", err, catalog.List(s.node))
 	}
 }
 
@@ -62,7 +62,7 @@ func TestReportsAreBounded(t *testing.T) {
 		s.WarnOnce(t.Context(), "a mistake", fmt.Sprint("tenant ", i))
 	}
 	if n := strings.Count(s.log.String(), "test: a mistake"); n != maxWarnings {
-		t.Errorf("%d reports", n)
+		t.Errorf("WarnOnce logged %d warnings, want %d", n, maxWarnings)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestReportsAreShort(t *testing.T) {
 	s := newService(t)
 	s.WarnOnce(t.Context(), "a mistake", "api", "error", errors.New(strings.Repeat("x", 1<<20)))
 	if n := len(s.log.String()); n > 2*bounded.MaxText {
-		t.Errorf("%d bytes", n)
+		t.Errorf("logged %d bytes, want at most %d", n, 2*bounded.MaxText)
 	}
 }
 
@@ -82,6 +82,6 @@ func TestRegisteredRulesAreBounded(t *testing.T) {
 		}
 	}
 	if len(s.rules) != maxRules {
-		t.Errorf("%d rules", len(s.rules))
+		t.Errorf("the service keeps %d rules, want %d", len(s.rules), maxRules)
 	}
 }

@@ -46,12 +46,12 @@ func TestReleaseIsCalledOnce(t *testing.T) {
 			s.use(l)
 			req, denial, err := s.admit(s.within(time.Minute), newLimit("slots", "2 concurrent"))
 			if runs := denial == nil && err == nil; (len(req.releases) > 0) != runs {
-				s.t.Errorf("runs %t, slots %t", runs, len(req.releases) > 0)
+				s.t.Errorf("admitted = %t, holds slots = %t; want both or neither", runs, len(req.releases) > 0)
 			}
 			req.Release()
 			req.Release()
 			if l.releases != 1 {
-				s.t.Errorf("%d releases", l.releases)
+				s.t.Errorf("the slot was released %d times, want 1", l.releases)
 			}
 		})
 	}

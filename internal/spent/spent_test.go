@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// drawKey draws the key of a client that tries to name a ledger.
+// drawKey draws the key of a client that tries to name a spent bucket.
 func drawKey(t *rapid.T) string {
 	pieces := rapid.SampledFrom([]string{reserved, "of ", "ann", "\x00"})
 	return strings.Join(rapid.SliceOfN(pieces, 0, 4).Draw(t, "key"), "")
@@ -17,13 +17,13 @@ func TestNoClientNamesALedger(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawKey(t), drawKey(t)
 		if holder, isSpentKey := Holder(Escape(a)); isSpentKey {
-			t.Errorf("the key %q names the ledger of %q", a, holder)
+			t.Errorf("the key %q names the spent bucket of %q", a, holder)
 		}
 		if a != b && Escape(a) == Escape(b) {
 			t.Errorf("the keys %q and %q share a bucket", a, b)
 		}
 		if holder, isSpentKey := Holder(Key(a)); !isSpentKey || holder != a {
-			t.Errorf("the ledger of %q has the holder %q, %v", a, holder, isSpentKey)
+			t.Errorf("the spent bucket of %q maps back to %q, %v; want the original key", a, holder, isSpentKey)
 		}
 	})
 }

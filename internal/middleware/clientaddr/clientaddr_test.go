@@ -129,7 +129,7 @@ func TestUnixSocket(t *testing.T) {
 	} {
 		f, _ := New(Config{TrustUnix: x.isTrusted, TrustedProxies: prefixes("10.0.0.0/8")})
 		if client, ok := f.Client("@", true, x.lines); ok != (x.want != "") || ok && client.String() != x.want {
-			t.Errorf("%+v: got %v, %t", x, client, ok)
+			t.Errorf("%+v: Client() = %v, %t; want %q", x, client, ok, x.want)
 		}
 	}
 }
@@ -148,12 +148,12 @@ func checkChain(t tester, peer, real netip.Addr, text string) {
 	free := ask(text, text+","+text)
 	if _, err := netip.ParseAddr(free); err != nil {
 		if p, err := netip.ParsePrefix(free); err != nil || p.Bits() != 64 || p != p.Masked() {
-			t.Fatalf("%s %q: the key is %q", remote, text, free)
+			t.Fatalf("find(%s, %q) = %q, want an address or a /64 prefix", remote, text, free)
 		}
 	}
 	if !isTrusted(peer) {
 		if free != keyOf(peer) {
-			t.Fatalf("%s %q: got %q, want %q", remote, text, free, keyOf(peer))
+			t.Fatalf("find(%s, %q) = %q, want %q", remote, text, free, keyOf(peer))
 		}
 		return
 	}
@@ -168,7 +168,7 @@ func checkChain(t tester, peer, real netip.Addr, text string) {
 	for _, s := range spellings {
 		for _, forwarded := range [][]string{{text + ", " + s}, {text + "," + s}, {text, s}, {text + ", " + s + ", " + proxies}, {text, s, proxies}} {
 			if got := ask(forwarded...); got != keyOf(real) {
-				t.Fatalf("%s %q: got %q, want %q", remote, forwarded, got, keyOf(real))
+				t.Fatalf("find(%s, %q) = %q, want %q", remote, forwarded, got, keyOf(real))
 			}
 		}
 	}
@@ -191,7 +191,7 @@ func FuzzClientIP(f *testing.F) {
 			checkChain(t, p, c, text)
 		}
 		if client, ok := Parse(text); ok != client.IsValid() {
-			t.Fatalf("Parse(%q): %v, %t", text, client, ok)
+			t.Fatalf("Parse(%q) = %v, %t; want true exactly for a valid address", text, client, ok)
 		}
 	})
 }
@@ -238,15 +238,15 @@ func TestConfigFaults(t *testing.T) {
 	} {
 		_, err := New(c.cfg)
 		if (err != nil) != (c.want != nil) {
-			t.Errorf("%+v: got %v", c.cfg, err)
+			t.Errorf("New(%+v) = %v, want the errors %q", c.cfg, err, c.want)
 		}
 		for _, want := range c.want {
 			if err != nil && !strings.Contains(err.Error(), want) {
-				t.Errorf("%+v: %v doesn't say %q", c.cfg, err, want)
+				t.Errorf("New(%+v) = %v, want an error with %q", c.cfg, err, want)
 			}
 		}
 		if err != nil && strings.Count(err.Error(), "\n") < len(c.want)-1 {
-			t.Errorf("%+v: %v", c.cfg, err)
+			t.Errorf("New(%+v) = %v, want at least %d lines", c.cfg, err, len(c.want))
 		}
 	}
 }

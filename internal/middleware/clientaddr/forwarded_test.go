@@ -94,7 +94,7 @@ func checkForwarded(t tester, peer, real netip.Addr, text string) {
 	ask := func(header string, values ...string) string {
 		got := find(t, Config{TrustedProxies: trusted(), Header: header}, netip.AddrPortFrom(peer, 4711).String(), values...)
 		if got == "" {
-			t.Fatalf("%s: %s %q: no client", peer, header, values)
+			t.Fatalf("find(%s, %s: %q) returned nothing, want a client", peer, header, values)
 		}
 		return got
 	}
@@ -102,7 +102,7 @@ func checkForwarded(t tester, peer, real netip.Addr, text string) {
 		for _, header := range []string{"X-Forwarded-For", "Forwarded", "X-Real-IP"} {
 			for _, values := range [][]string{{text}, {text, text}, {"for=" + text}, {`for="` + text + `"`}} {
 				if got := ask(header, values...); got != keyOf(peer) {
-					t.Fatalf("%s: %s %q: got %q, want %q", peer, header, values, got, keyOf(peer))
+					t.Fatalf("find(%s, %s: %q) = %q, want %q", peer, header, values, got, keyOf(peer))
 				}
 			}
 		}

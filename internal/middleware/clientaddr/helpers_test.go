@@ -30,7 +30,8 @@ func isTrusted(a netip.Addr) bool {
 
 // keyOf computes the key of an address from its bytes.
 func keyOf(a netip.Addr) string {
-	if a = a.Unmap(); a.Is4() {
+	a = a.Unmap()
+	if a.Is4() {
 		return netip.AddrFrom4(a.As4()).String()
 	}
 	b := a.As16()
@@ -77,6 +78,6 @@ func find(t tester, cfg Config, peer string, lines ...string) string {
 func wantKey(t *testing.T, cfg Config, peer string, lines []string, want string) {
 	t.Helper()
 	if got := find(t, cfg, peer, lines...); got != want {
-		t.Errorf("%s %q: got %q, want %q", peer, lines, got, want)
+		t.Errorf("find(%s, %q) = %q, want %q", peer, lines, got, want)
 	}
 }

@@ -18,7 +18,7 @@ func TestPolicy(t *testing.T) {
 		"huge = 1000000000000000/hour": `"huge";q=999999999999999;w=3600`,
 	} {
 		if got := policies(bucket.MustRule("rule", text)).String(); got != want {
-			t.Errorf("%s: got %s, want %s", text, got, want)
+			t.Errorf("policies(%s) = %s, want %s", text, got, want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestLimit(t *testing.T) {
 		"a name to be escaped":       {bucket.Decision{Limit: bucket.Limit{Name: `say "hi", \o/`}}, `"say \"hi\", \\o/";r=0`},
 	} {
 		if got := limit(&x.d).text; got != x.want {
-			t.Errorf("%s: got %s, want %s", name, got, x.want)
+			t.Errorf("%s: RateLimit element = %s, want %s", name, got, x.want)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestLimit(t *testing.T) {
 func TestNamesAreASCII(t *testing.T) {
 	for _, per := range []time.Duration{1, 999, 1e3, 1500, 999_999, 1e6, 1_000_001, 1e9 - 1, 1e9, 1e9 + 1, 1e9 + 1e3, 60e9, 90e9, 3600e9, 86400e9, math.MaxInt64} {
 		if text := limit(&bucket.Decision{Limit: bucket.Limit{Per: per}}).text; len(Parse(text)) != 1 || !strings.HasPrefix(text, `"0 per `) {
-			t.Errorf("%v: %s", per, text)
+			t.Errorf("period %v: RateLimit element = %s, want one valid element for a count of 0", per, text)
 		}
 	}
 }

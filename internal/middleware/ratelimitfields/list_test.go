@@ -99,7 +99,7 @@ func FuzzForeignLists(f *testing.F) {
 			`"ours";q=10;w=60`: Parse(had).AddPolicies(rule).String(),
 		} {
 			if _, err := httpsfv.UnmarshalList([]string{got}); err != nil || !strings.Contains(got, ours) {
-				t.Errorf("got %q, which had %q; %v", got, had, err)
+				t.Errorf("list = %q after adding to %q, parse error %v; want a valid list with %s", got, had, err, ours)
 			}
 		}
 	})
