@@ -23,11 +23,11 @@ import (
 // are free after 3 s. The other errors are those of Take, and bucket.ErrNotConcurrencyLimit.
 func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
 	release = func() {}
-	if err := n.check(ctx, rule, 1); err != nil {
+	if err := n.checkArgs(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
 	s := n.subject(rule, key)
-	r := request{Request: store.Request{Digest: s.digest, Op: store.Take}, resolved: n.resolve(s), asked: n.now()}
+	r := request{Request: store.Request{Digest: s.digest, Op: store.Take}, resolved: n.resolve(s), askedAt: n.now()}
 	limit, ok := r.rule.Concurrent()
 	if !ok {
 		return release, d, bucket.ErrNotConcurrencyLimit
@@ -47,13 +47,13 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	a.time = n.now()
 	d = newDecision(r.rule, a.verdict)
 	d.Path = a.path
-	n.count(&r, s, key, a, &d)
+	n.recordDecision(&r, s, key, a, &d)
 	return release, d, nil
 }
 
 // acquire asks the owner of the key for a slot.
 func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, release func()) {
-	if !n.canAsk() {
+	if !n.isRunning() {
 		n.warnIfClosed()
 		return n.acquireByPolicy(r, limit)
 	}
@@ -93,7 +93,7 @@ func (n *Node) pathOfSlots(d store.Digest) bucket.Path {
 
 // acquireByPolicy grants or denies a slot by the rule's failure policy, without asking the owner.
 func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func()) {
-	share := max(1, limit/int64(n.replicas()))
+	share := max(1, limit/int64(n.replicaCount()))
 	switch policy := r.rule.FailurePolicy(); {
 	case limit == 0 || policy == bucket.Deny:
 		share = 0
@@ -121,9 +121,9 @@ func (n *Node) acquireByPolicy(r *request, limit int64) (a answer, release func(
 // bucket.ErrQueueFull if 10,000 callers of this replica wait for the same key. Close ends all waits
 // with bucket.ErrClosed. The other errors are those of Acquire.
 func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (release func(), d bucket.Decision, err error) {
-	defer n.recoverChange(&err)
+	defer n.recoverAsError(&err)
 	release = func() {}
-	if err := n.check(ctx, rule, 1); err != nil {
+	if err := n.checkArgs(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
 	s := n.subject(rule, key)
@@ -137,16 +137,16 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	switch {
 	case !isConcurrent(rule):
 		return release, d, bucket.ErrNotConcurrencyLimit
-	case n.runningLimit(s) == 0:
+	case n.concurrencyLimit(s) == 0:
 		return release, newDecision(n.resolve(s).rule, store.Verdict{}), bucket.ErrNever
 	case n.life.phase() >= leaving:
 		return release, d, bucket.ErrClosed
 	}
-	open, cancel := context.WithCancelCause(ctx)
+	waitCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(n.life.before[leaving], func() { cancel(bucket.ErrClosed) })()
-	remaining, release, err := n.slots.Wait(open, s.digest, func() int64 {
-		limit := n.runningLimit(s)
+	remaining, release, err := n.slots.Wait(waitCtx, s.digest, func() int64 {
+		limit := n.concurrencyLimit(s)
 		if limit == 0 { // an operator has changed the limit
 			cancel(bucket.ErrNever)
 		}
@@ -168,7 +168,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 
 // concurrencyLimit returns the current number of slots for a key: 0 if an override blocks the key,
 // and math.MaxInt64 in Shadow and Off modes.
-func (n *Node) runningLimit(s subject) int64 {
+func (n *Node) concurrencyLimit(s subject) int64 {
 	r := n.resolve(s)
 	switch {
 	case r.rule.Mode() != bucket.Enforce:

@@ -62,7 +62,7 @@ func (n *Node) startLoops() {
 		n.members.Close()
 	})
 	n.background("sweeping buckets", func() { n.sweep(n.store) })
-	n.background("sweeping local shares", func() { n.sweep(n.shares) })
+	n.background("sweeping local shares", func() { n.sweep(n.localShares) })
 	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
 	n.background("keeping overrides", func() { n.overrides.Run(n.ctx) })
 	n.background("keeping recent totals", n.keepRecentTotals)
@@ -93,10 +93,10 @@ func (n *Node) background(name string, f func()) { n.tryBackground(name, f) }
 // tryBackground runs f in a goroutine that Close waits for. If the node has stopped, it returns
 // false without running f.
 func (n *Node) tryBackground(name string, f func()) bool {
-	if !n.life.admit() {
+	if !n.life.tryAdd() {
 		return false
 	}
-	go n.runCounted(name, f)
+	go n.runTask(name, f)
 	return true
 }
 
@@ -105,11 +105,11 @@ func (n *Node) tryBackground(name string, f func()) bool {
 // start. The node's callers can't start such a goroutine, so they can't delay Close.
 func (n *Node) alwaysBackground(name string, f func()) {
 	n.life.add()
-	go n.runCounted(name, f)
+	go n.runTask(name, f)
 }
 
 // runTask runs f, recovers from a panic, and unregisters the goroutine from n.life.
-func (n *Node) runCounted(name string, f func()) {
+func (n *Node) runTask(name string, f func()) {
 	defer n.life.done()
 	defer n.recoverBackground(name)
 	f()

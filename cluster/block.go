@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-const maxBlock = 366 * 24 * time.Hour
+const maxBlockDuration = 366 * 24 * time.Hour
 
 // Block denies every request for key while the rule is enforced, on all replicas, for up to a year.
 // If there are several blocks, the longest applies. A duration of 0 ends the block, and so does
@@ -21,10 +21,10 @@ const maxBlock = 366 * 24 * time.Hour
 //
 // The errors are those of Reset, bucket.ErrNoMemory, and an error for a duration out of range.
 func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.Duration) error {
-	if d < 0 || d > maxBlock {
-		return fmt.Errorf("cluster: invalid block duration %v; it must be between 0 and %v", d, maxBlock)
+	if d < 0 || d > maxBlockDuration {
+		return fmt.Errorf("cluster: invalid block duration %v; it must be between 0 and %v", d, maxBlockDuration)
 	}
-	v, err := n.change(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
+	v, err := n.sendChange(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
 	if err == nil && !v.Allowed {
 		return bucket.ErrNoMemory
 	}

@@ -174,7 +174,7 @@ const (
 // and prints the secrets. Export the field; a *Config is safe with %v, but not with %s or %q.
 func (c Config) String() string {
 	return fmt.Sprintf("{Name:%q Cluster:%q Bind:%q Advertise:%q Seeds:%q Discover:%t Secret:%s AcceptSecrets:%d DigestKey:%s TLS:%t Insecure:%t Zone:%q AskOnly:%t RequestTimeout:%v MaxMemory:%d Snapshots:%t SnapshotMinPeriod:%v TopKeys:%d}",
-		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, isSet(c.Secret), len(c.AcceptSecrets), isSet(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotMinPeriod, c.TopKeys)
+		c.Name, c.Cluster, c.Bind, c.Advertise, c.Seeds, c.Discover != nil, describeSecret(c.Secret), len(c.AcceptSecrets), describeSecret(c.DigestKey), c.TLS != nil, c.Insecure, c.Zone, c.AskOnly, c.RequestTimeout, c.MaxMemory, c.Snapshots != nil, c.SnapshotMinPeriod, c.TopKeys)
 }
 
 // Format implements fmt.Formatter. It writes the result of String for every verb.
@@ -183,7 +183,7 @@ func (c Config) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, c.String(
 // LogValue implements slog.LogValuer. It returns the result of String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
-func isSet(secret []byte) string {
+func describeSecret(secret []byte) string {
 	if len(secret) == 0 {
 		return "none"
 	}

@@ -48,19 +48,19 @@ import (
 func ConfigFromEnv() (Config, error) {
 	var c Config
 	env := environment{known: map[string]bool{}}
-	read(&env, "SHOAL_NAME", &c.Name, parseText)
-	read(&env, "SHOAL_CLUSTER", &c.Cluster, parseText)
-	read(&env, "SHOAL_BIND", &c.Bind, parseText)
-	read(&env, "SHOAL_ADVERTISE", &c.Advertise, parseText)
-	read(&env, "SHOAL_SEEDS", &c.Seeds, parseList)
-	read(&env, "SHOAL_INSECURE", &c.Insecure, parseBool)
-	read(&env, "SHOAL_ZONE", &c.Zone, parseText)
-	read(&env, "SHOAL_ASK_ONLY", &c.AskOnly, parseBool)
-	read(&env, "SHOAL_REQUEST_TIMEOUT", &c.RequestTimeout, parseDuration)
-	read(&env, "SHOAL_MAX_MEMORY", &c.MaxMemory, parseSize)
-	read(&env, "SHOAL_SNAPSHOTS", &c.Snapshots, parseDir)
-	read(&env, "SHOAL_SNAPSHOT_MIN_PERIOD", &c.SnapshotMinPeriod, parseDuration)
-	read(&env, "SHOAL_TOP_KEYS", &c.TopKeys, parseInt)
+	readVariable(&env, "SHOAL_NAME", &c.Name, parseText)
+	readVariable(&env, "SHOAL_CLUSTER", &c.Cluster, parseText)
+	readVariable(&env, "SHOAL_BIND", &c.Bind, parseText)
+	readVariable(&env, "SHOAL_ADVERTISE", &c.Advertise, parseText)
+	readVariable(&env, "SHOAL_SEEDS", &c.Seeds, parseList)
+	readVariable(&env, "SHOAL_INSECURE", &c.Insecure, parseBool)
+	readVariable(&env, "SHOAL_ZONE", &c.Zone, parseText)
+	readVariable(&env, "SHOAL_ASK_ONLY", &c.AskOnly, parseBool)
+	readVariable(&env, "SHOAL_REQUEST_TIMEOUT", &c.RequestTimeout, parseDuration)
+	readVariable(&env, "SHOAL_MAX_MEMORY", &c.MaxMemory, parseSize)
+	readVariable(&env, "SHOAL_SNAPSHOTS", &c.Snapshots, parseDir)
+	readVariable(&env, "SHOAL_SNAPSHOT_MIN_PERIOD", &c.SnapshotMinPeriod, parseDuration)
+	readVariable(&env, "SHOAL_TOP_KEYS", &c.TopKeys, parseInt)
 	c.Secret = env.secret("SHOAL_SECRET")
 	c.DigestKey = env.secret("SHOAL_DIGEST_KEY")
 	for line := range bytes.Lines(env.secret("SHOAL_ACCEPT_SECRETS")) {
@@ -102,7 +102,7 @@ func (e *environment) fail(name, text string) {
 }
 
 // readVariable parses an environment variable into *field, if it is set. It records errors in e.
-func read[T any](e *environment, name string, field *T, parse func(string) (T, error)) {
+func readVariable[T any](e *environment, name string, field *T, parse func(string) (T, error)) {
 	text := e.get(name)
 	if text == "" {
 		return

@@ -35,18 +35,18 @@ func checkSecret(secret []byte) error {
 
 // minSequenceLength is the length at which an ascending sequence such as 12345678 makes a secret
 // suspicious. Fewer than 1 in a million random secrets contain one.
-const minRun = 8
+const minSequenceLength = 8
 
 // looksHandwritten reports whether a secret seems chosen by a person: it contains a word such as
 // "password", or an ascending sequence.
-func looksTyped(secret []byte) bool {
+func looksHandwritten(secret []byte) bool {
 	for i, run := 1, 1; i < len(secret); i++ {
 		if secret[i] == secret[i-1]+1 {
 			run++
 		} else {
 			run = 1
 		}
-		if run == minRun {
+		if run == minSequenceLength {
 			return true
 		}
 	}

@@ -183,8 +183,8 @@ func TestSecretsThatCanBeGuessed(t *testing.T) {
 		if _, err := random.Read(secret); err != nil {
 			t.Fatal(err)
 		}
-		if err := checkSecret(secret); err != nil || looksTyped(secret) {
-			t.Errorf("checkSecret(%q) = %v, looks handwritten: %t; want nil, false", secret, err, looksTyped(secret))
+		if err := checkSecret(secret); err != nil || looksHandwritten(secret) {
+			t.Errorf("checkSecret(%q) = %v, looks handwritten: %t; want nil, false", secret, err, looksHandwritten(secret))
 		}
 	}
 }

@@ -10,14 +10,14 @@ import (
 )
 
 // decisionFor converts the answer to r into the caller's Decision, including its Receipt.
-func (n *Node) decision(r *request, a answer) bucket.Decision {
+func (n *Node) decisionFor(r *request, a answer) bucket.Decision {
 	v := a.verdict
 	if !v.Allowed {
-		v.RetryAfter = n.retryAfter(r, v.RetryAfter)
+		v.RetryAfter = n.capRetryAfter(r, v.RetryAfter)
 	}
 	d := newDecision(r.rule, v)
 	if d.RetryAfter > 0 {
-		d.RetryAfter = n.retryAfter(r, d.RetryAfter)
+		d.RetryAfter = n.capRetryAfter(r, d.RetryAfter)
 	}
 	d.Path = a.path
 	if r.Op != store.Take || !d.Allowed {
@@ -57,13 +57,13 @@ func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 			d.Reason = bucket.ByPolicy
 		}
 	}
-	complete(&d, rule, int(v.Limit))
+	completeDecision(&d, rule, int(v.Limit))
 	return d
 }
 
 // completeDecision sets d.Limit and applies the rule's mode. index refers to the rule's limits
 // followed by its penalties. In Off mode, the whole decision is overwritten.
-func complete(d *bucket.Decision, rule *bucket.Rule, index int) {
+func completeDecision(d *bucket.Decision, rule *bucket.Rule, index int) {
 	limits, mode := opaque.Rule(rule).Limits, rule.Mode()
 	switch mode {
 	case bucket.Shadow:

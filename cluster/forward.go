@@ -41,21 +41,21 @@ func decidedByOthers(v store.Verdict, now clock.Instant) answer {
 // A forwarder sends one request to other replicas, with hedging and retries. hedge.go decides whom
 // it asks. It is not safe for concurrent use.
 type forwarder struct {
-	node    *Node
-	request store.Request
-	made    clock.Instant // the time at which request.Receipt.Age was measured
+	node      *Node
+	request   store.Request
+	createdAt clock.Instant // the time at which request.Receipt.Age was measured
 	// id is assigned when the request is first sent. Retries and hedged requests reuse it, so the
 	// owner charges the request once, whoever admits it.
 	id   transport.ID
 	sent int // how many times the request was sent
 
 	// The midpoint and the deadline of the current attempt.
-	half, expiry clock.Instant
-	slowOwner    *transport.Exchange // the owner's overdue exchange, still pending; or nil
+	halfway, expiry clock.Instant
+	slowOwner       *transport.Exchange // the owner's overdue exchange, still pending; or nil
 }
 
 func (n *Node) newForwarder(r store.Request, now clock.Instant) forwarder {
-	return forwarder{node: n, request: r, made: now}
+	return forwarder{node: n, request: r, createdAt: now}
 }
 
 // deadlineMargin is the part of RequestTimeout reserved for late timers and for applying the
@@ -63,27 +63,27 @@ func (n *Node) newForwarder(r store.Request, now clock.Instant) forwarder {
 const deadlineMargin = 2 * time.Millisecond
 
 // beginAttempt sets the midpoint and the deadline for a new attempt.
-func (f *forwarder) begin(timeout time.Duration) {
+func (f *forwarder) beginAttempt(timeout time.Duration) {
 	now, length := f.node.now(), timeout-deadlineMargin
-	f.half, f.expiry = now.Add(length/2), now.Add(length)
+	f.halfway, f.expiry = now.Add(length/2), now.Add(length)
 }
 
 // endAttempt stops waiting for a slow owner. Its pending exchange is left to the garbage collector
 // instead of being reused.
-func (f *forwarder) end() {
+func (f *forwarder) endAttempt() {
 	f.slowOwner = nil
 	f.node.ownership.RecordAlive(f.node.now())
 }
 
-func (f *forwarder) isFirstHalf() bool { return f.node.now() < f.half }
+func (f *forwarder) isFirstHalf() bool { return f.node.now() < f.halfway }
 
 func (f *forwarder) isExpired() bool { return f.node.now() >= f.expiry }
 
 // untilNextHalf returns the time until the current half of the attempt ends.
 func (f *forwarder) untilNextHalf() time.Duration {
 	now := f.node.now()
-	if now < f.half {
-		return f.half.Sub(now)
+	if now < f.halfway {
+		return f.halfway.Sub(now)
 	}
 	return f.expiry.Sub(now)
 }
@@ -93,7 +93,7 @@ func (f *forwarder) untilNextHalf() time.Duration {
 func (f *forwarder) requestAt(now clock.Instant) store.Request {
 	r := f.request
 	if r.Receipt.Tokens > 0 {
-		r.Receipt.Age += now.Sub(f.made)
+		r.Receipt.Age += now.Sub(f.createdAt)
 	}
 	return r
 }
@@ -130,8 +130,8 @@ func (f *forwarder) mayBeCharged(a answer) bool {
 // askOwner sends the request to the owner, and waits for half of the remaining time. After that it
 // keeps the exchange as f.slowOwner, so that a late answer can still beat the hedged request. If
 // hedged is true, a recipient that isn't the owner may relay the request or decide from its copy.
-func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, mayStandIn bool) answer {
-	ex := f.send(owner, mayStandIn)
+func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, hedged bool) answer {
+	ex := f.send(owner, hedged)
 	if ex == nil {
 		return answer{result: silent}
 	}
@@ -150,13 +150,13 @@ func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, may
 	defer f.node.exchanges.Put(ex)
 	next := replica.Incarnation(ex.Owner)
 	isStranger := next != 0 && f.node.member(next) == nil
-	if isStranger && !mayStandIn {
+	if isStranger && !hedged {
 		// B has handed the partition to the newcomer C, and redirects us there. But gossip hasn't
 		// told us about C yet, so we have no connection to it. B has one: ask B to relay the
 		// request.
 		return f.askOwner(ctx, owner, true)
 	}
-	return f.readOwner(ex)
+	return f.readOwnerAnswer(ex)
 }
 
 // askStandby sends a hedged request to a standby, and waits until the standby answers or the slow
@@ -173,10 +173,10 @@ func (f *forwarder) askStandby(ctx context.Context, standby replica.Incarnation)
 			return answer{result: abandoned}
 		}
 		if f.slowOwner.IsDecided() {
-			return f.read(f.slowOwner)
+			return f.readAnswer(f.slowOwner)
 		}
 	}
-	return f.read(ex)
+	return f.readAnswer(ex)
 }
 
 // awaitSlowOwner waits for the owner's overdue answer until the attempt expires.
@@ -189,7 +189,7 @@ func (f *forwarder) awaitSlowOwner(ctx context.Context) answer {
 		return answer{result: abandoned}
 	}
 	f.slowOwner = nil
-	return f.readOwner(ex)
+	return f.readOwnerAnswer(ex)
 }
 
 // decideByOwnCopy decides from this replica's buckets, either as their standby or because it became
@@ -215,13 +215,13 @@ func (f *forwarder) askSelf(decide func(*store.Request, clock.Instant, *store.Ve
 
 // send sends the request to a replica. It returns nil if the replica is unreachable or known to be
 // silent, or if the attempt has expired.
-func (f *forwarder) send(to replica.Incarnation, standby bool) *transport.Exchange {
+func (f *forwarder) send(to replica.Incarnation, hedged bool) *transport.Exchange {
 	m := f.node.member(to)
 	if m == nil || f.isExpired() {
 		return nil
 	}
 	ex := f.node.exchanges.Get()
-	ex.Request, ex.ID, ex.Hedged = f.requestAt(f.node.now()), f.id, standby
+	ex.Request, ex.ID, ex.Hedged = f.requestAt(f.node.now()), f.id, hedged
 	if err := m.Peer.Send(ex, f.expiry); err != nil {
 		f.node.exchanges.Put(ex)
 		return nil
@@ -233,20 +233,20 @@ func (f *forwarder) send(to replica.Incarnation, standby bool) *transport.Exchan
 
 // readOwnerAnswer converts the owner's finished exchange into an answer. If the partition has
 // moved, it records the new owner for the next round.
-func (f *forwarder) readOwner(ex *transport.Exchange) answer {
+func (f *forwarder) readOwnerAnswer(ex *transport.Exchange) answer {
 	if ex.NotOwner {
 		f.node.ownership.Redirect(f.request.Digest.Partition(), replica.Incarnation(ex.Owner))
 	}
-	return f.read(ex)
+	return f.readAnswer(ex)
 }
 
 // readAnswer converts a finished exchange into an answer. It also passes the verdict, if any, to
 // the denial cache and the slack table.
-func (f *forwarder) read(ex *transport.Exchange) answer {
+func (f *forwarder) readAnswer(ex *transport.Exchange) answer {
 	switch {
 	case ex.IsDecided():
-		f.node.denials.Observe(&f.request, &ex.Verdict, f.made, ex.Answered, f.node.timeline.Epoch())
-		f.node.slack.Observe(&f.request, ex.Verdict, f.made, ex.Answered)
+		f.node.denials.Observe(&f.request, &ex.Verdict, f.createdAt, ex.Answered, f.node.timeline.Epoch())
+		f.node.slack.Observe(&f.request, ex.Verdict, f.createdAt, ex.Answered)
 		return decidedByOthers(ex.Verdict, ex.Answered)
 	case ex.NotOwner:
 		return answer{result: undecided}

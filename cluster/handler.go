@@ -24,7 +24,7 @@ func (h handler) Now() clock.Instant { return h.node.now() }
 // cases the asker is redirected to the owner that this replica knows.
 func (h handler) Decide(ex *transport.Exchange, now clock.Instant) (relayTo *transport.Peer) {
 	n := h.node
-	defer n.recordPanicInAnswer()
+	defer n.logAndRepanic()
 	if ex.Request.Op == store.Inspect && n.lacksSnapshots() {
 		ex.Verdict = store.UnknownUsage()
 		return nil
@@ -54,7 +54,7 @@ func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable
 // Call dispatches a peer's call to the package that handles its kind.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	n := h.node
-	defer n.recordPanicInAnswer()
+	defer n.logAndRepanic()
 	switch kind {
 	case slots.UsageKind, slots.AnswerKind, slots.CensusKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())
@@ -87,8 +87,8 @@ func (n *Node) viewChanged(*membership.Roster) {
 		view.Leaving = true
 	}
 	if !view.SamePlacement(&n.view) {
-		n.changed.Store(int64(n.now()))
-		n.placed.Send()
+		n.placementChangedAt.Store(int64(n.now()))
+		n.placementChanged.Send()
 	}
 	n.view = view
 	if !isFormed {
@@ -109,7 +109,7 @@ func (n *Node) viewChanged(*membership.Roster) {
 // first view to package ownership. It returns early if ctx ends.
 func (n *Node) awaitView(ctx context.Context) {
 	for !n.members.Formed() {
-		if !idle.Sleep(ctx, readyInterval) {
+		if !idle.Sleep(ctx, readyPollInterval) {
 			return
 		}
 	}

@@ -22,7 +22,7 @@ import (
 // InForce returns the rule that applies to key in place of the given one: the same rule, unless an
 // Override or an exception of a rules file changes it. It doesn't report blocks; Usage does.
 func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
-	if isEmpty(rule) {
+	if isNilOrZero(rule) {
 		return rule
 	}
 	return n.resolve(n.subject(rule, key)).rule
@@ -30,17 +30,17 @@ func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 
 // subject identifies a key under the rule that the caller passed. It omits the key's text.
 type subject struct {
-	rule      *bucket.Rule
-	digest    store.Digest         // identifies the key's buckets
-	holder    store.Digest         // selects overrides; equals digest except for a spent.Key
-	exception *exception.Exception // the key's exception in the rules file, or nil
+	rule        *bucket.Rule
+	digest      store.Digest         // identifies the key's buckets
+	overrideKey store.Digest         // selects overrides; equals digest except for a spent.Key
+	exception   *exception.Exception // the key's exception in the rules file, or nil
 }
 
 func (n *Node) subject(rule *bucket.Rule, key string) subject {
 	s := subject{rule: rule, digest: n.digest(rule, key)}
-	s.holder = s.digest
+	s.overrideKey = s.digest
 	if holder, isSpentKey := spent.Holder(key); isSpentKey {
-		key, s.holder = holder, n.digest(rule, holder)
+		key, s.overrideKey = holder, n.digest(rule, holder)
 	}
 	s.exception = exception.Find(rule, key)
 	return s
@@ -82,7 +82,7 @@ func (n *Node) blockedFor(r resolved) time.Duration {
 // capRetryAfter caps the wait of a denied request at the expiry of an override that may have caused
 // the denial. A customer whose monthly quota is lowered for ten minutes must not be sent away for a
 // month.
-func (n *Node) retryAfter(r *request, wait time.Duration) time.Duration {
+func (n *Node) capRetryAfter(r *request, wait time.Duration) time.Duration {
 	if r.stricterUntil == 0 {
 		return wait
 	}
@@ -100,13 +100,13 @@ func (n *Node) resolve(s subject) resolved {
 		return resolved{rule: s.rule}
 	}
 	r := opaque.Remember(opaque.Rule(s.rule).Memo, all, func() *resolver { return newResolver(s.rule, all) })
-	if len(r.byKey[s.holder]) == 0 {
-		s.holder = store.Digest{} // keys without overrides share one cached result
+	if len(r.byKey[s.overrideKey]) == 0 {
+		s.overrideKey = store.Digest{} // keys without overrides share one cached result
 	}
-	if s.holder == (store.Digest{}) && s.exception == nil {
-		return r.usual
+	if s.overrideKey == (store.Digest{}) && s.exception == nil {
+		return r.defaultResult
 	}
-	return r.special(variant{s.holder, s.exception})
+	return r.resolveVariant(variant{s.overrideKey, s.exception})
 }
 
 // inForce maps rule names to their active overrides, oldest first. It is immutable.
@@ -130,11 +130,11 @@ func (n *Node) overridesChanged(all []*pb.Override) {
 
 // resolver applies one set of overrides to one rule. It is cached in the rule's Memo.
 type resolver struct {
-	forAllKeys  resolved                        // with the overrides for the rule's name and plan
-	usual       resolved                        // forAllKeys with the kill switch applied
-	byKey       map[store.Digest][]*pb.Override // per-key overrides, lowest precedence first
-	forAllRules []*pb.Override
-	variants    sync.Map // cache from variant to resolved
+	forAllKeys    resolved                        // with the overrides for the rule's name and plan
+	defaultResult resolved                        // forAllKeys with the kill switch applied
+	byKey         map[store.Digest][]*pb.Override // per-key overrides, lowest precedence first
+	killSwitches  []*pb.Override
+	variants      sync.Map // cache from variant to resolved
 }
 
 // variant is the cache key shared by all keys with the same overrides and exception.
@@ -145,7 +145,7 @@ type variant struct {
 
 // newResolver returns a resolver for rule. all is nil if there are no overrides.
 func newResolver(rule *bucket.Rule, all *inForce) *resolver {
-	r := &resolver{forAllKeys: resolved{rule: rule}, usual: resolved{rule: rule}}
+	r := &resolver{forAllKeys: resolved{rule: rule}, defaultResult: resolved{rule: rule}}
 	if all == nil {
 		return r
 	}
@@ -155,7 +155,7 @@ func newResolver(rule *bucket.Rule, all *inForce) *resolver {
 	}
 	for _, o := range own {
 		if len(o.Key) == 0 {
-			r.forAllKeys = r.forAllKeys.with(o)
+			r.forAllKeys = r.forAllKeys.withOverride(o)
 			continue
 		}
 		if r.byKey == nil {
@@ -165,40 +165,40 @@ func newResolver(rule *bucket.Rule, all *inForce) *resolver {
 		r.byKey[key] = append(r.byKey[key], o)
 	}
 	if !killswitch.Spares(rule) {
-		r.forAllRules = (*all)[""]
+		r.killSwitches = (*all)[""]
 	}
-	r.usual = r.forAllKeys
-	r.usual.rule = r.switched(r.usual.rule)
+	r.defaultResult = r.forAllKeys
+	r.defaultResult.rule = r.applyKillSwitch(r.defaultResult.rule)
 	return r
 }
 
-func (r *resolver) switched(rule *bucket.Rule) *bucket.Rule {
-	for _, o := range r.forAllRules {
-		rule, _ = apply(rule, changeOf(o))
+func (r *resolver) applyKillSwitch(rule *bucket.Rule) *bucket.Rule {
+	for _, o := range r.killSwitches {
+		rule, _ = applyChange(rule, changeOf(o))
 	}
 	return rule
 }
 
-func (r *resolver) special(v variant) resolved {
+func (r *resolver) resolveVariant(v variant) resolved {
 	if known, ok := r.variants.Load(v); ok {
 		return known.(resolved)
 	}
 	result := r.forAllKeys
 	for _, change := range v.exception.Changes() {
-		result.rule, _ = apply(result.rule, change)
+		result.rule, _ = applyChange(result.rule, change)
 	}
 	for _, o := range r.byKey[v.key] {
-		result = result.with(o)
+		result = result.withOverride(o)
 	}
-	result.rule = r.switched(result.rule)
-	result.isExempt = result.rule.Mode() == bucket.Off && r.usual.rule.Mode() != bucket.Off
+	result.rule = r.applyKillSwitch(result.rule)
+	result.isExempt = result.rule.Mode() == bucket.Off && r.defaultResult.rule.Mode() != bucket.Off
 	r.variants.Store(v, result)
 	return result
 }
 
 // withOverride returns r with o applied. An override that is incompatible with the rule is ignored.
-func (r resolved) with(o *pb.Override) resolved {
-	changed, fits := apply(r.rule, changeOf(o))
+func (r resolved) withOverride(o *pb.Override) resolved {
+	changed, fits := applyChange(r.rule, changeOf(o))
 	if !fits {
 		return r
 	}
@@ -225,7 +225,7 @@ func isStricter(changed, former *bucket.Rule) bool {
 
 // applyChange returns the changed rule, or the original rule and false if the change is
 // incompatible.
-func apply(rule *bucket.Rule, change bucket.Change) (_ *bucket.Rule, fits bool) {
+func applyChange(rule *bucket.Rule, change bucket.Change) (_ *bucket.Rule, fits bool) {
 	changed, err := rule.Apply(change)
 	if err != nil {
 		return rule, false

@@ -21,7 +21,7 @@ type Location struct {
 // Locate reports where the buckets of a key are, for debugging and tests. It asks no other replica.
 // If rule is nil, the Location is zero.
 func (n *Node) Locate(rule *bucket.Rule, key string) Location {
-	if isEmpty(rule) {
+	if isNilOrZero(rule) {
 		return Location{}
 	}
 	digest := n.digest(rule, key)

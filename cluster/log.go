@@ -39,7 +39,7 @@ func (w warningsOnly) WithGroup(name string) slog.Handler {
 // the disk. Messages count as identical if they have the same level and the same text before the
 // first colon. The next message that passes reports the number dropped as "suppressed".
 func throttled(l *slog.Logger) *slog.Logger {
-	return slog.New(throttle{l.Handler(), &logLimiter{full: map[logKind]*logBucket{}}})
+	return slog.New(throttlingHandler{l.Handler(), &logLimiter{buckets: map[logKind]*logBucket{}}})
 }
 
 type logKind struct {
@@ -49,13 +49,13 @@ type logKind struct {
 
 // logBucket is a token bucket with logBurst tokens.
 type logBucket struct {
-	full       time.Time // the bucket is full from this time on
+	fullAt     time.Time // the bucket is full from this time on
 	suppressed int
 }
 
 type logLimiter struct {
-	mu   sync.Mutex
-	full map[logKind]*logBucket
+	mu      sync.Mutex
+	buckets map[logKind]*logBucket
 }
 
 // take reports whether a message may be logged, and how many of its kind were dropped since the
@@ -63,42 +63,42 @@ type logLimiter struct {
 func (l *logLimiter) take(kind logKind, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.full[kind] == nil && len(l.full) >= maxLogKinds {
-		maps.DeleteFunc(l.full, func(_ logKind, b *logBucket) bool { return b.full.Before(now) })
+	if l.buckets[kind] == nil && len(l.buckets) >= maxLogKinds {
+		maps.DeleteFunc(l.buckets, func(_ logKind, b *logBucket) bool { return b.fullAt.Before(now) })
 	}
-	if l.full[kind] == nil && len(l.full) >= maxLogKinds {
+	if l.buckets[kind] == nil && len(l.buckets) >= maxLogKinds {
 		kind = logKind{} // all further kinds share one bucket
 	}
-	b := l.full[kind]
+	b := l.buckets[kind]
 	if b == nil {
 		b = &logBucket{}
-		l.full[kind] = b
+		l.buckets[kind] = b
 	}
-	if b.full.Before(now) {
-		b.full = now
+	if b.fullAt.Before(now) {
+		b.fullAt = now
 	}
-	if b.full.Sub(now) > (logBurst-1)*logInterval {
+	if b.fullAt.Sub(now) > (logBurst-1)*logInterval {
 		b.suppressed++
 		return 0, false
 	}
-	b.full = b.full.Add(logInterval)
+	b.fullAt = b.fullAt.Add(logInterval)
 	suppressed, b.suppressed = b.suppressed, 0
 	return suppressed, true
 }
 
 // throttlingHandler is a slog.Handler that rate-limits records before passing them on.
-type throttle struct {
+type throttlingHandler struct {
 	slog.Handler
 	limiter *logLimiter
 }
 
 // Enabled calls the user's handler, and returns false if the handler panics.
-func (t throttle) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
+func (t throttlingHandler) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
 	defer func() { _ = recover() }()
 	return t.Handler.Enabled(ctx, level)
 }
 
-func (t throttle) Handle(ctx context.Context, r slog.Record) (err error) {
+func (t throttlingHandler) Handle(ctx context.Context, r slog.Record) (err error) {
 	defer func() {
 		if p := recover(); p != nil { // the user's handler panicked
 			err = fmt.Errorf("cluster: panic in Config.Log: %v", p)
@@ -116,10 +116,10 @@ func (t throttle) Handle(ctx context.Context, r slog.Record) (err error) {
 	return t.Handler.Handle(ctx, r)
 }
 
-func (t throttle) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return throttle{t.Handler.WithAttrs(attrs), t.limiter}
+func (t throttlingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return throttlingHandler{t.Handler.WithAttrs(attrs), t.limiter}
 }
 
-func (t throttle) WithGroup(name string) slog.Handler {
-	return throttle{t.Handler.WithGroup(name), t.limiter}
+func (t throttlingHandler) WithGroup(name string) slog.Handler {
+	return throttlingHandler{t.Handler.WithGroup(name), t.limiter}
 }

@@ -32,7 +32,9 @@ type queuedRecord struct {
 }
 
 // logger returns a logger that writes to l through the queue.
-func (q *logQueue) logger(l *slog.Logger) *slog.Logger { return slog.New(queued{l.Handler(), q}) }
+func (q *logQueue) logger(l *slog.Logger) *slog.Logger {
+	return slog.New(queueingHandler{l.Handler(), q})
+}
 
 func (q *logQueue) add(r queuedRecord) {
 	q.mu.Lock()
@@ -89,12 +91,12 @@ func (q *logQueue) flush() {
 }
 
 // queueingHandler is a slog.Handler that queues records for the user's handler.
-type queued struct {
+type queueingHandler struct {
 	slog.Handler
 	queue *logQueue
 }
 
-func (h queued) Handle(_ context.Context, r slog.Record) error {
+func (h queueingHandler) Handle(_ context.Context, r slog.Record) error {
 	short := slog.NewRecord(r.Time, r.Level, shorten(r.Message), r.PC)
 	r.Attrs(func(a slog.Attr) bool {
 		// Format slices and errors now, because the caller may modify them later.
@@ -108,12 +110,12 @@ func (h queued) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-func (h queued) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return queued{h.Handler.WithAttrs(attrs), h.queue}
+func (h queueingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return queueingHandler{h.Handler.WithAttrs(attrs), h.queue}
 }
 
-func (h queued) WithGroup(name string) slog.Handler {
-	return queued{h.Handler.WithGroup(name), h.queue}
+func (h queueingHandler) WithGroup(name string) slog.Handler {
+	return queueingHandler{h.Handler.WithGroup(name), h.queue}
 }
 
 func shorten(text string) string {

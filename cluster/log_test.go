@@ -45,14 +45,14 @@ func TestEqualMessagesAreLimited(t *testing.T) {
 }
 
 func TestManyKindsOfMessagesAreLimited(t *testing.T) {
-	l, now, passed := &logLimiter{full: map[logKind]*logBucket{}}, time.Now(), 0
+	l, now, passed := &logLimiter{buckets: map[logKind]*logBucket{}}, time.Now(), 0
 	for i := range 10 * maxLogKinds {
 		if _, ok := l.take(logKind{text: fmt.Sprint(i)}, now); ok {
 			passed++
 		}
 	}
-	if len(l.full) > maxLogKinds+1 || passed > maxLogKinds+logBurst {
-		t.Errorf("%d kinds are kept, and %d messages passed", len(l.full), passed)
+	if len(l.buckets) > maxLogKinds+1 || passed > maxLogKinds+logBurst {
+		t.Errorf("%d kinds are kept, and %d messages passed", len(l.buckets), passed)
 	}
 }
 

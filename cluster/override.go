@@ -123,7 +123,7 @@ func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error)
 		Rule: []byte(o.Rule), Change: []byte(change.String()), Block: o.Block, Until: o.Until.UnixNano(), By: []byte(o.By), Note: []byte(o.Note),
 	}
 	if o.Key != "" {
-		w.Key = encodeDigest(n.digest(namedRule(o.Rule), o.Key))
+		w.Key = encodeDigest(n.digest(placeholderRule(o.Rule), o.Key))
 	}
 	number, err := n.overrides.Add(w, func(earlier *pb.Override) bool { return replaces(w, earlier) })
 	if err != nil {
@@ -192,7 +192,7 @@ func (o Override) check(now time.Time) (change bucket.Change, err error) {
 		isKillSwitch := o.Key == "" && len(change.Limits) == 0 && change.Mode != bucket.Enforce
 		require(isKillSwitch || err != nil, `field Rule is empty, which means all rules; in that case Change must be "mode off" or "mode shadow"`)
 	} else {
-		require(namedRule(o.Rule) != nil, "field Rule is not a valid rule or plan name, such as api or api@gold")
+		require(placeholderRule(o.Rule) != nil, "field Rule is not a valid rule or plan name, such as api or api@gold")
 	}
 	require(!o.Block || o.Key != "", "field Block needs a Key; to deny all keys, change a limit to 0")
 	require(o.Until.After(now) && !o.Until.After(now.Add(MaxOverride)), "field Until must be in the future, and at most 90 days away, not %s", o.Until.Format(time.RFC3339))
@@ -212,7 +212,7 @@ func checkAuthor(by string) error {
 
 // placeholderRule returns a rule with the given name and an arbitrary limit, or nil if the name is
 // invalid.
-func namedRule(name string) *bucket.Rule {
+func placeholderRule(name string) *bucket.Rule {
 	rule, _ := bucket.NewRule(name, []bucket.Limit{{Count: 1, Per: time.Second}})
 	return rule
 }
@@ -255,7 +255,7 @@ func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
 	for version := n.overrides.Version(); ; {
 		others := n.otherMembers()
 		confirmed := n.overrides.Confirmed(others, version)
-		if confirmed == len(others) || n.life.phase().hasStopped() || !idle.Sleep(ctx, readyInterval) {
+		if confirmed == len(others) || n.life.phase().hasStopped() || !idle.Sleep(ctx, readyPollInterval) {
 			return confirmed + 1
 		}
 	}

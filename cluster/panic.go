@@ -37,7 +37,7 @@ func (n *Node) recoverBackground(name string) {
 
 // logAndRepanic logs a panic and re-raises it for transport.Server, which then ends the stream or
 // the call. It must be deferred.
-func (n *Node) recordPanicInAnswer() {
+func (n *Node) logAndRepanic() {
 	if p := recover(); p != nil {
 		n.logPanic("answering a replica", p)
 		panic(p)
@@ -54,13 +54,13 @@ func (n *Node) recoverDecision(d *bucket.Decision, rule *bucket.Rule) {
 	n.logPanic("deciding a request", p)
 	v := store.Verdict{Allowed: true, Degraded: true}
 	if rule.FailurePolicy() == bucket.Deny {
-		v.Allowed, v.Reason, v.RetryAfter = false, store.ByPolicy, denyRetry
+		v.Allowed, v.Reason, v.RetryAfter = false, store.ByPolicy, denyRetryDelay
 	}
 	*d = newDecision(rule, v)
 }
 
 // recoverAsError recovers from a panic, logs it, and stores an error in *err. It must be deferred.
-func (n *Node) recoverChange(err *error) {
+func (n *Node) recoverAsError(err *error) {
 	if p := recover(); p != nil {
 		n.logPanic("changing a bucket", p)
 		*err = fmt.Errorf("cluster: panic in the limiter: %v", p)

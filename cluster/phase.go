@@ -47,7 +47,7 @@ type lifecycle struct {
 	current atomic.Int32 // the current phase; written under mu
 	// before[p] is canceled when the node reaches or skips phase p.
 	before [closed + 1]context.Context
-	end    [closed + 1]context.CancelCauseFunc
+	cancel [closed + 1]context.CancelCauseFunc
 
 	mu         sync.Mutex
 	goroutines int
@@ -57,9 +57,9 @@ type lifecycle struct {
 func newLifecycle(ctx context.Context) *lifecycle {
 	l := new(lifecycle)
 	for p := range l.before {
-		l.before[p], l.end[p] = context.WithCancelCause(ctx)
+		l.before[p], l.cancel[p] = context.WithCancelCause(ctx)
 	}
-	l.end[searching](nil)
+	l.cancel[searching](nil)
 	return l
 }
 
@@ -91,7 +91,7 @@ func (l *lifecycle) enter(next phase, cause error) bool {
 		return false
 	}
 	l.current.Store(int32(next))
-	for _, end := range l.end[:next+1] {
+	for _, end := range l.cancel[:next+1] {
 		end(cause)
 	}
 	l.closeIfEmpty()
@@ -99,7 +99,7 @@ func (l *lifecycle) enter(next phase, cause error) bool {
 }
 
 // tryAdd registers a goroutine. If the node has stopped, it does nothing and returns false.
-func (l *lifecycle) admit() bool {
+func (l *lifecycle) tryAdd() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.phase().hasStopped() {

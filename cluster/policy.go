@@ -11,13 +11,13 @@ import (
 )
 
 // denyRetryDelay is the RetryAfter of the Deny policy. A failover takes at least that long.
-const denyRetry = time.Second
+const denyRetryDelay = time.Second
 
 // fallBack decides a request that neither owner nor standby decided. id is the ID that the request
 // was sent with, or zero if it was never sent.
 func (n *Node) fallBack(r *request, id transport.ID) answer {
 	n.warnIfClosed()
-	if a, ok := n.denyIfKnown(r.Request); ok {
+	if a, ok := n.denyIfKnownExhausted(r.Request); ok {
 		return a
 	}
 	return n.applyPolicy(r.rule.FailurePolicy(), r.Request, id)
@@ -26,7 +26,7 @@ func (n *Node) fallBack(r *request, id transport.ID) answer {
 // denyIfKnownExhausted denies a request if this replica's own buckets, however old, or the owner's
 // last denial show the key as used up or blocked. Otherwise a client that has used up its monthly
 // quota would get a fresh local share as soon as the owner is silent.
-func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
+func (n *Node) denyIfKnownExhausted(r store.Request) (a answer, ok bool) {
 	now := n.now()
 	r.Op, r.MaxWait = store.Peek, 0
 	var v store.Verdict
@@ -37,7 +37,7 @@ func (n *Node) denyIfKnown(r store.Request) (a answer, ok bool) {
 	}
 	v.Degraded = true
 	if v.RetryAfter != bucket.Never {
-		v.RetryAfter = min(v.RetryAfter, denyRetry) // the key may have been reset since
+		v.RetryAfter = min(v.RetryAfter, denyRetryDelay) // the key may have been reset since
 	}
 	return answer{decided, v, bucket.PathPolicy, now}, true
 }
@@ -50,14 +50,14 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 	case bucket.Allow:
 		v.Allowed = true
 	case bucket.Deny:
-		v.RetryAfter = denyRetry
+		v.RetryAfter = denyRetryDelay
 	case bucket.LocalShare:
 		v = n.decideByShare(r, now)
 		if v.Charged > 0 {
 			n.ownership.RecordCharge(&r, id, v.Charged, now)
 		}
 		if v.RetryAfter == math.MaxInt64 { // the cost exceeds the share, but may fit the limit
-			v.RetryAfter = denyRetry
+			v.RetryAfter = denyRetryDelay
 		}
 	}
 	v.Degraded = true
@@ -70,12 +70,12 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 // decideByShare decides a request by this replica's share of the rule: the limits divided by the
 // number of replicas.
 func (n *Node) decideByShare(r store.Request, now clock.Instant) (v store.Verdict) {
-	r.Rule = r.Rule.Share(n.replicas())
-	n.shares.DecideCopy(&r, now, &v)
+	r.Rule = r.Rule.Share(n.replicaCount())
+	n.localShares.DecideCopy(&r, now, &v)
 	return v
 }
 
 // replicaCount returns the number of replicas among which local shares are divided, at least 1.
-func (n *Node) replicas() int {
+func (n *Node) replicaCount() int {
 	return max(1, n.members.Roster().Size(n.now()))
 }

@@ -43,13 +43,13 @@ func (n *Node) isReplaced(roster *membership.Roster) bool {
 // hasJoined reports whether the other replicas accept and can reach this replica, its DigestKey
 // matches theirs, and the view is stable.
 func (n *Node) hasJoined(roster *membership.Roster) bool {
-	isStable := n.now().Sub(clock.Instant(n.changed.Load())) >= minStablePeriod
+	isStable := n.now().Sub(clock.Instant(n.placementChangedAt.Load())) >= minStablePeriod
 	return n.members.HasClusterKey() && isStable && roster.Tried() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
 // readyPollInterval is how often WaitReady polls. No event marks the end of the joining phase,
 // because it depends on elapsed time and on the state of the connections.
-const readyInterval = 10 * time.Millisecond
+const readyPollInterval = 10 * time.Millisecond
 
 // WaitReady waits until the replica is Ready: about 0.6 s if the replica joins others or has no
 // Seeds, 3 s if no replica answers. Call WaitReady before the service accepts requests. The
@@ -59,7 +59,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		if n.life.phase() >= leaving {
 			return bucket.ErrClosed
 		}
-		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyInterval) {
+		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyPollInterval) {
 			return ctx.Err()
 		}
 	}

@@ -32,7 +32,7 @@ func (n *Node) Refund(ctx context.Context, receipt bucket.Receipt) error {
 func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error) {
 	s.rule = s.ruleOfCharge()
 	f := n.forwarderFor(s)
-	mayBeUnreported := s.earlier.Degraded && f.request.Receipt.Age < transport.MaxReportDelay
+	mayBeUnreported := s.original.Degraded && f.request.Receipt.Age < transport.MaxReportDelay
 	switch {
 	case n.life.phase().hasStopped():
 		n.ignoredRefunds.Add(f.tokensToRefund())
@@ -49,16 +49,16 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 		// The standby C has admitted the request, and its report may not have reached the owner B.
 		// A refund sent straight to B could overtake the charge, and be lost in a full bucket.
 		return s.decision(f.recordRefund(s.chargeID())), nil
-	case s.earlier.Report != nil:
-		return s.decision(f.refundSlack(ctx, s.earlier.Report.(*slack.Report))), nil
+	case s.original.Report != nil:
+		return s.decision(f.refundSlack(ctx, s.original.Report.(*slack.Report))), nil
 	}
 	return s.decision(f.sendRefund(ctx)), nil
 }
 
 // chargeID returns the ID of a degraded charge, or zero if the next owner might not know it.
 func (s settlement) chargeID() (id transport.ID) {
-	if s.now.Sub(s.earlier.Time) < reports.IDLifetime {
-		id, _ = s.earlier.ID.(transport.ID)
+	if s.now.Sub(s.original.Time) < reports.IDLifetime {
+		id, _ = s.original.ID.(transport.ID)
 	}
 	return id
 }
@@ -98,7 +98,7 @@ func (f forwarder) refundSlack(ctx context.Context, report *slack.Report) store.
 	// A admits a request by slack, and the owner B charges it only when A's report arrives. If that
 	// charge opens a window, A's decision lies before the window, and a refund with that date would
 	// return nothing. So date the charge by its report.
-	dateCharge := func(o slack.Outcome) { f.request.Receipt.Age = f.made.Sub(o.Time) }
+	dateCharge := func(o slack.Outcome) { f.request.Receipt.Age = f.createdAt.Sub(o.Time) }
 
 	// One timeout covers both waiting for the report and sending the refund.
 	ctx, cancel := n.lag.WithTimeout(ctx, n.config.RequestTimeout-deadlineMargin)

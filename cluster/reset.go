@@ -19,7 +19,7 @@ import (
 // bucket.ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	deadline := time.Now().Add(n.lag.Stretch(changeTimeout))
-	if _, err := n.change(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
+	if _, err := n.sendChange(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
 		return err
 	}
 	// Also reset the bucket in which a middleware on any replica may count the key's final costs;
@@ -27,6 +27,6 @@ func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 	// keeps parallel logins from queueing.
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	_, _ = n.change(ctx, rule, spent.Key(key), store.Request{Op: store.Reset})
+	_, _ = n.sendChange(ctx, rule, spent.Key(key), store.Request{Op: store.Reset})
 	return nil
 }

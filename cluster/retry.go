@@ -16,9 +16,9 @@ import (
 
 // sendChange sends a reset or a block to the key's owner, with retries. It fills in r.Rule and
 // r.Digest.
-func (n *Node) change(ctx context.Context, rule *bucket.Rule, key string, r store.Request) (v store.Verdict, err error) {
-	defer n.recoverChange(&err)
-	if err := n.checkRate(ctx, rule, 0); err != nil {
+func (n *Node) sendChange(ctx context.Context, rule *bucket.Rule, key string, r store.Request) (v store.Verdict, err error) {
+	defer n.recoverAsError(&err)
+	if err := n.checkRateArgs(ctx, rule, 0); err != nil {
 		return v, err
 	}
 	rule = n.InForce(rule, key)
@@ -47,7 +47,7 @@ func (f *forwarder) retry(ctx context.Context) (answer, error) {
 		if a := f.attemptChange(ctx); a.result == decided {
 			return a, nil
 		}
-		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(f.made)
+		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(f.createdAt)
 		if timeLeft < maxBackoff+n.config.RequestTimeout {
 			return answer{}, bucket.ErrNoOwner // not enough time for another attempt
 		}

@@ -25,8 +25,8 @@ const (
 	// Load rejects files larger than an eighth of Config.MaxMemory or minFileSizeLimit, whichever
 	// is more. A Dir wrapped in another Storage can't see the Config, and uses
 	// defaultFileSizeLimit.
-	minSnapshotBound     = 16 << 20
-	defaultSnapshotBound = 1 << 30
+	minFileSizeLimit     = 16 << 20
+	defaultFileSizeLimit = 1 << 30
 )
 
 // Save writes a file. After a crash of the machine the file is either complete or missing.
@@ -69,7 +69,7 @@ func (d Dir) sync() error {
 // Load reads a file. If it is not a regular file, or far too large for a snapshot, the error wraps
 // fs.ErrInvalid.
 func (d Dir) Load(ctx context.Context, name string) ([]byte, error) {
-	return boundedDir{d, defaultSnapshotBound}.Load(ctx, name)
+	return boundedDir{d, defaultFileSizeLimit}.Load(ctx, name)
 }
 
 // boundedDir is a Dir that loads only files of up to maxBytes.

@@ -40,7 +40,7 @@ type episode struct{ first, last atomic.Int64 }
 
 func (e *episode) record(now clock.Instant) {
 	last := clock.Instant(e.last.Swap(int64(now)))
-	if last == 0 || now.Sub(last) > shortPeriod*time.Minute {
+	if last == 0 || now.Sub(last) > recentMinutes*time.Minute {
 		e.first.Store(int64(now))
 	}
 }
@@ -54,7 +54,7 @@ func (e *episode) at(now clock.Instant) Episode {
 }
 
 // The periods of RecentStatus, in minutes.
-const shortPeriod, lossPeriod = 5, 10
+const recentMinutes, lossMinutes = 5, 10
 
 // recentTotals keeps one sample of the cumulative counters for each of the last minutes. It is safe
 // for concurrent use.
@@ -63,7 +63,7 @@ type recentTotals struct {
 	degraded, off episode
 
 	mu     sync.Mutex
-	totals [lossPeriod + 1]RecentStatus // the newest first
+	totals [lossMinutes + 1]RecentStatus // the newest first
 }
 
 // record extends the matching episode if a decision was degraded or its rule was off.
@@ -88,12 +88,12 @@ func (r *recentTotals) add(now RecentStatus) {
 func (r *recentTotals) increase(now RecentStatus) RecentStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before := r.totals[shortPeriod]
+	before := r.totals[recentMinutes]
 	return RecentStatus{
 		Decisions: now.Decisions - before.Decisions, Degraded: now.Degraded - before.Degraded, Off: now.Off - before.Off,
 		SnapshotErrors: now.SnapshotErrors - before.SnapshotErrors,
 		QueueFull:      now.QueueFull - before.QueueFull,
-		Losses:         now.Losses - r.totals[lossPeriod].Losses,
+		Losses:         now.Losses - r.totals[lossMinutes].Losses,
 	}
 }
 

@@ -52,7 +52,7 @@ type request struct {
 	resolved // the rule in force
 	subject  subject
 	account  opaque.Account // identifies the buckets in the receipt
-	asked    clock.Instant
+	askedAt  clock.Instant
 	report   *slack.Report // the report that carries the charge, if admitted by slack
 	id       transport.ID  // the ID sent to other replicas, or zero if none was asked
 }
@@ -60,7 +60,7 @@ type request struct {
 // newRequest resolves the rule for key, and builds a request from op with Rule and Digest set.
 func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) request {
 	s := n.subject(rule, key)
-	r := request{Request: op, resolved: n.resolve(s), subject: s, account: n.account(s), asked: n.now()}
+	r := request{Request: op, resolved: n.resolve(s), subject: s, account: n.account(s), askedAt: n.now()}
 	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
 	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
 		r.MaxWait = 0 // reserve no turn: unenforced rules don't wait, and low priority goes last
@@ -79,7 +79,7 @@ const (
 // route tries each way to decide a request, cheapest first, and returns the first answer.
 func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, error) {
 	if r.rule.Mode() == bucket.Off {
-		return answer{result: decided, path: r.pathIfOff(), time: r.asked}, nil
+		return answer{result: decided, path: r.pathIfOff(), time: r.askedAt}, nil
 	}
 	if a, ok := n.denyByOverride(r); ok {
 		return a, nil
@@ -95,7 +95,7 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 	}
 	if scope == wholeCall && r.rule.Mode() == bucket.Enforce {
 		// If a denied key is flooded, first wait for the answers to identical pending requests.
-		defer n.denials.Leave(n.denials.Join(ctx, &r.Request, r.asked, n.now))
+		defer n.denials.Leave(n.denials.Join(ctx, &r.Request, r.askedAt, n.now))
 		if a, ok := n.repeatDenial(r); ok {
 			return a, nil
 		}
@@ -124,17 +124,17 @@ func (n *Node) denyByOverride(r *request) (a answer, ok bool) {
 	if rest == 0 {
 		return a, false
 	}
-	return answer{decided, store.Verdict{Reason: store.ByBlock, RetryAfter: rest, ResetAfter: rest}, bucket.PathLocal, r.asked}, true
+	return answer{decided, store.Verdict{Reason: store.ByBlock, RetryAfter: rest, ResetAfter: rest}, bucket.PathLocal, r.askedAt}, true
 }
 
 // decideAsOwner decides the request if this replica owns its partition.
 func (n *Node) decideAsOwner(r *request) (a answer, ok bool) {
 	var v store.Verdict
-	if !n.decideIfOwner(&r.Request, r.asked, &v) {
+	if !n.decideIfOwner(&r.Request, r.askedAt, &v) {
 		return a, false
 	}
-	n.denials.Observe(&r.Request, &v, r.asked, r.asked, n.timeline.Epoch())
-	return answer{decided, v, bucket.PathLocal, r.asked}, true
+	n.denials.Observe(&r.Request, &v, r.askedAt, r.askedAt, n.timeline.Epoch())
+	return answer{decided, v, bucket.PathLocal, r.askedAt}, true
 }
 
 // decideIfOwner decides r from the local store. It returns false if this replica doesn't own the
@@ -148,21 +148,21 @@ func (n *Node) decideIfOwner(r *store.Request, now clock.Instant, v *store.Verdi
 // and it would admit from stale buckets; see ownership/pause.go.
 func (n *Node) trustsOwnership(now clock.Instant) bool {
 	n.ownership.RecordAlive(now)
-	return n.canAsk() && !n.ownership.Suspended(now)
+	return n.isRunning() && !n.ownership.Suspended(now)
 }
 
 // repeatDenial denies the request if the owner denied an identical request a moment ago.
 func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 	var v store.Verdict
-	if !n.denials.Lookup(&r.Request, r.asked, &v) {
+	if !n.denials.Lookup(&r.Request, r.askedAt, &v) {
 		return a, false
 	}
-	return answer{decided, v, bucket.PathCached, r.asked}, true
+	return answer{decided, v, bucket.PathCached, r.askedAt}, true
 }
 
 // decide validates a Take or a Peek, routes it, and records the decision in the metrics.
 func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op store.Request, scope scope) (d bucket.Decision, err error) {
-	if err := n.checkRate(ctx, rule, op.Tokens); err != nil {
+	if err := n.checkRateArgs(ctx, rule, op.Tokens); err != nil {
 		return d, err
 	}
 	defer n.recoverDecision(&d, rule)
@@ -171,10 +171,10 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 	if err != nil {
 		return d, err
 	}
-	d = n.decision(&r, a)
+	d = n.decisionFor(&r, a)
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
 	if !asksAgain { // count only the last attempt of a Wait
-		n.count(&r, r.subject, key, a, &d)
+		n.recordDecision(&r, r.subject, key, a, &d)
 	}
 	return d, nil
 }
@@ -184,8 +184,8 @@ func (n *Node) digest(rule *bucket.Rule, key string) store.Digest {
 	return n.digestKey.Load().Digest(&opaque.Rule(rule).NameHash, key)
 }
 
-func (n *Node) check(ctx context.Context, rule *bucket.Rule, tokens int64) error {
-	if isEmpty(rule) {
+func (n *Node) checkArgs(ctx context.Context, rule *bucket.Rule, tokens int64) error {
+	if isNilOrZero(rule) {
 		return bucket.ErrNilRule
 	}
 	return cmp.Or(checkTokens(tokens), ctx.Err())
@@ -199,8 +199,8 @@ func checkTokens(tokens int64) error {
 }
 
 // checkRateArgs validates the arguments of a rate-limit method, and rejects concurrency rules.
-func (n *Node) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) error {
-	if err := n.check(ctx, rule, tokens); err != nil {
+func (n *Node) checkRateArgs(ctx context.Context, rule *bucket.Rule, tokens int64) error {
+	if err := n.checkArgs(ctx, rule, tokens); err != nil {
 		return err
 	}
 	if isConcurrent(rule) {
@@ -209,7 +209,7 @@ func (n *Node) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) e
 	return nil
 }
 
-func isEmpty(rule *bucket.Rule) bool { return rule == nil || rule.Name() == "" }
+func isNilOrZero(rule *bucket.Rule) bool { return rule == nil || rule.Name() == "" }
 
 func isConcurrent(rule *bucket.Rule) bool {
 	_, ok := rule.Concurrent()

@@ -20,7 +20,7 @@ type deniedCharge struct {
 }
 
 // deniedCharges returns the charges whose keys were denied recently, for enforced rules only.
-func (g group) deniedCharges() (list []deniedCharge) {
+func (g chargeGroup) deniedCharges() (list []deniedCharge) {
 	for i, c := range g.charges {
 		if !g.wasDenied(g.node.digest(c.Rule, c.Key)) {
 			continue
@@ -39,7 +39,7 @@ func (g group) deniedCharges() (list []deniedCharge) {
 // A flooded key gets one token back. Until a request has taken it, every peek at the key succeeds.
 // If only the Takes joined the probe, the whole flood would meanwhile ask the owners of all its
 // keys.
-func (g group) joinProbe(ctx context.Context, denied []deniedCharge) *denials.Probe {
+func (g chargeGroup) joinProbe(ctx context.Context, denied []deniedCharge) *denials.Probe {
 	if len(denied) == 0 {
 		return nil
 	}
@@ -47,13 +47,13 @@ func (g group) joinProbe(ctx context.Context, denied []deniedCharge) *denials.Pr
 	last := slices.MaxFunc(denied, func(a, b deniedCharge) int {
 		return cmp.Compare(cache.LastDenied(a.Digest), cache.LastDenied(b.Digest))
 	})
-	return cache.Join(ctx, &last.Request, last.asked, g.node.now)
+	return cache.Join(ctx, &last.Request, last.askedAt, g.node.now)
 }
 
 // repeatDenials denies the charges that have a cached denial or are blocked by an override, and
 // returns their indexes as repeated. unconfirmed lists the charges whose cached denials are stale,
 // and must be confirmed by their owners.
-func (g group) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int) {
+func (g chargeGroup) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int) {
 	n := g.node
 	for _, c := range denied {
 		a, ok := n.denyByOverride(&c.request)
@@ -63,10 +63,10 @@ func (g group) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int
 		switch {
 		case ok:
 			d := &g.decisions[c.index]
-			*d = n.decision(&c.request, a)
-			n.count(&c.request, c.subject, g.charges[c.index].Key, a, d)
+			*d = n.decisionFor(&c.request, a)
+			n.recordDecision(&c.request, c.subject, g.charges[c.index].Key, a, d)
 			repeated = append(repeated, c.index)
-		case n.denials.LookupStale(&c.Request, c.asked, new(store.Verdict)):
+		case n.denials.LookupStale(&c.Request, c.askedAt, new(store.Verdict)):
 			unconfirmed = append(unconfirmed, c.index)
 		}
 	}
@@ -75,7 +75,7 @@ func (g group) repeatDenials(denied []deniedCharge) (repeated, unconfirmed []int
 
 // skippable returns the indexes that an already denied request needn't peek at: those where the
 // peek would cost a message, and no penalty counts its result.
-func (g group) skippable(indexes []int) []int {
+func (g chargeGroup) skippable(indexes []int) []int {
 	return slices.DeleteFunc(slices.Clone(indexes), func(i int) bool {
 		c := g.charges[i]
 		isLocal := g.node.store.Owns(g.node.digest(c.Rule, c.Key).Partition())

@@ -19,7 +19,7 @@ import (
 // The other errors are bucket.ErrNotRestored, bucket.ErrClosed and those of Take. Usage is safe for
 // concurrent use.
 func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
-	if err := n.checkRate(ctx, rule, 0); err != nil {
+	if err := n.checkRateArgs(ctx, rule, 0); err != nil {
 		return bucket.Usage{}, err
 	}
 	if n.lacksSnapshots() {
@@ -62,7 +62,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 // inspect returns the usage of a key under one limit or penalty of the rule. The request is routed
 // like a Peek, but without cached denials and without the failure policy.
 func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Digest, part int) (u store.Usage, err error) {
-	defer n.recoverChange(&err)
+	defer n.recoverAsError(&err)
 	r, now := store.Inspection(opaque.Rule(rule).Compiled, digest, part), n.now()
 	var v store.Verdict
 	if n.decideIfOwner(&r, now, &v) {

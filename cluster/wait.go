@@ -41,7 +41,7 @@ const pollInterval = time.Second
 // until the next window of a limit, if another limit of the rule has a smaller burst. In Shadow and
 // Off modes, nobody waits.
 func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
-	if err := n.checkRate(ctx, rule, tokens); err != nil {
+	if err := n.checkRateArgs(ctx, rule, tokens); err != nil {
 		return bucket.Decision{}, err
 	}
 	s := n.subject(rule, key)
@@ -92,7 +92,7 @@ func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) err
 		return err
 	}
 	if retryAfter > waitBudget(ctx) {
-		return tooLate(retryAfter)
+		return deadlineError(retryAfter)
 	}
 	return n.sleep(ctx, min(retryAfter, pollInterval))
 }
@@ -177,13 +177,13 @@ func checkWait(ctx context.Context, wait time.Duration) error {
 	case wait == bucket.Never:
 		return bucket.ErrNever
 	case ok && time.Until(deadline) < wait:
-		return tooLate(wait)
+		return deadlineError(wait)
 	case wait > maxWait:
 		return fmt.Errorf("%w: the wait would be %v, and the maximum is %v", bucket.ErrQueueFull, wait, maxWait)
 	}
 	return ctx.Err()
 }
 
-func tooLate(wait time.Duration) error {
+func deadlineError(wait time.Duration) error {
 	return fmt.Errorf("cluster: the wait would be %v: %w", wait, context.DeadlineExceeded)
 }

@@ -14,11 +14,11 @@ const zoneWarningDelay = time.Minute
 // watchZones warns if one zone has more than twice as many replicas as all others together. Those
 // others then keep the copies of the whole zone, and need at least twice the usual memory.
 func (n *Node) watchZones() {
-	for idle.Wait(n.ctx, n.placed) {
+	for idle.Wait(n.ctx, n.placementChanged) {
 		if !idle.Sleep(n.ctx, zoneWarningDelay) {
 			return
 		}
-		if len(n.placed) > 0 { // the members have changed again
+		if len(n.placementChanged) > 0 { // the members have changed again
 			continue
 		}
 		sizes, total := map[string]int{}, 0

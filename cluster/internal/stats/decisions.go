@@ -18,14 +18,14 @@ import (
 
 const (
 	// The path and outcome passed to Add must be less than these.
-	paths    = 8
-	outcomes = 3
+	numPaths    = 8
+	numOutcomes = 3
 
 	// maxRules is the number of rules with counters of their own.
 	maxRules = 128
 	// numStripes is the number of copies of each counter. Callers on different cores mostly
 	// use different copies, so they don't wait for each other's cache line.
-	stripes = 16
+	numStripes = 16
 )
 
 // Decisions counts decisions by rule, path and outcome. The first 128 rules have their own
@@ -33,14 +33,14 @@ const (
 // for use. All methods are safe for concurrent use.
 type Decisions struct {
 	// rules is copied for each new rule, so that a decision takes no lock.
-	rules atomic.Pointer[map[string]*ruleCounters]
-	mu    sync.Mutex // held while a rule is added
-	other ruleCounters
+	rules    atomic.Pointer[map[string]*ruleCounters]
+	mu       sync.Mutex // held while a rule is added
+	overflow ruleCounters
 }
 
 // ruleCounters are the counters of one rule.
 type ruleCounters struct {
-	counters [stripes][paths][outcomes]atomic.Int64 // each stripe fills three cache lines
+	counters [numStripes][numPaths][numOutcomes]atomic.Int64 // each stripe fills three cache lines
 }
 
 // Count is the number of decisions with the same rule name, path and outcome.
@@ -52,7 +52,7 @@ type Count struct {
 
 // Add counts one decision. The key's digest only selects the stripe.
 func (d *Decisions) Add(rule string, digest store.Digest, path, outcome uint8) {
-	d.counters(rule).counters[digest.Lo%stripes][path][outcome].Add(1)
+	d.counters(rule).counters[digest.Lo%numStripes][path][outcome].Add(1)
 }
 
 // Declare registers a rule, so that List includes it even before its first decision.
@@ -71,7 +71,7 @@ func (d *Decisions) find(rule string) *ruleCounters {
 	rules := d.known()
 	c := rules[rule]
 	if c == nil && len(rules) == maxRules {
-		return &d.other
+		return &d.overflow
 	}
 	return c
 }
@@ -94,7 +94,7 @@ func (d *Decisions) counters(rule string) *ruleCounters {
 // List returns all counts above 0, sorted by rule, path and outcome. A rule without decisions has
 // one count of 0.
 func (d *Decisions) List() []Count {
-	all := d.other.list("")
+	all := d.overflow.list("")
 	rules := d.known()
 	for _, rule := range slices.Sorted(maps.Keys(rules)) {
 		counts := rules[rule].list(rule)
@@ -107,8 +107,8 @@ func (d *Decisions) List() []Count {
 }
 
 func (c *ruleCounters) list(rule string) (all []Count) {
-	for path := range uint8(paths) {
-		for outcome := range uint8(outcomes) {
+	for path := range uint8(numPaths) {
+		for outcome := range uint8(numOutcomes) {
 			n := int64(0)
 			for stripe := range c.counters {
 				n += c.counters[stripe][path][outcome].Load()

@@ -110,10 +110,10 @@ func (t *TopKeys[R]) List(now clock.Instant) (all []TopRule[R]) {
 // key with the lowest count, and inherits that count. So with n cells, every key with more than 1/n
 // of the total is tracked.
 type ranking[R any] struct {
-	kind    Kind
-	heap    []cell[R]            // a binary heap; the lowest count is first
-	indexes map[store.Digest]int // each tracked key's index in heap
-	halved  clock.Instant        // the time of the last halving
+	kind     Kind
+	heap     []cell[R]            // a binary heap; the lowest count is first
+	indexes  map[store.Digest]int // each tracked key's index in heap
+	halvedAt clock.Instant        // the time of the last halving
 }
 
 type cell[R any] struct {
@@ -123,7 +123,7 @@ type cell[R any] struct {
 
 func (r *ranking[R]) add(digest store.Digest, k TopKey[R], capacity int, now clock.Instant) {
 	if r.heap == nil {
-		r.heap, r.indexes, r.halved = make([]cell[R], capacity), map[store.Digest]int{}, now
+		r.heap, r.indexes, r.halvedAt = make([]cell[R], capacity), map[store.Digest]int{}, now
 	}
 	r.halve(now)
 	i, ok := r.indexes[digest]
@@ -135,7 +135,7 @@ func (r *ranking[R]) add(digest store.Digest, k TopKey[R], capacity int, now clo
 		c.digest, c.Key, c.Truncated, c.MaxOvercount = digest, strings.Clone(k.Key[:min(len(k.Key), maxKeyBytes)]), len(k.Key) > maxKeyBytes, c.Count
 	}
 	c.Count += min(k.Count, math.MaxInt64-c.Count)
-	r.sink(i)
+	r.siftDown(i)
 }
 
 func (r *ranking[R]) setRule(digest store.Digest, rule R) {
@@ -154,7 +154,7 @@ func (r *ranking[R]) correct(digest store.Digest, n int64) {
 	for ; i > 0 && r.heap[i].Count < r.heap[(i-1)/2].Count; i = (i - 1) / 2 {
 		r.swap(i, (i-1)/2)
 	}
-	r.sink(i)
+	r.siftDown(i)
 }
 
 func (r *ranking[R]) swap(i, j int) {
@@ -164,19 +164,19 @@ func (r *ranking[R]) swap(i, j int) {
 
 // halve halves all counts once for each half-life that has passed. This preserves the heap order.
 func (r *ranking[R]) halve(now clock.Instant) {
-	times := now.Sub(r.halved) / r.kind.halfLife()
+	times := now.Sub(r.halvedAt) / r.kind.halfLife()
 	if times <= 0 {
 		return
 	}
-	r.halved = r.halved.Add(times * r.kind.halfLife())
+	r.halvedAt = r.halvedAt.Add(times * r.kind.halfLife())
 	for i := range r.heap {
 		r.heap[i].Count >>= times
 		r.heap[i].MaxOvercount >>= times
 	}
 }
 
-// sink moves an entry down the heap, below all entries with lower counts.
-func (r *ranking[R]) sink(i int) {
+// siftDown moves an entry down the heap, below all entries with lower counts.
+func (r *ranking[R]) siftDown(i int) {
 	for {
 		least := i
 		for child := 2*i + 1; child <= 2*i+2 && child < len(r.heap); child++ {

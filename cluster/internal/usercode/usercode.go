@@ -11,7 +11,7 @@ import (
 
 // maxCallsPerSubject is 2, so that a call can still start while an earlier call with the same
 // subject hangs forever.
-const perSubject = 2
+const maxCallsPerSubject = 2
 
 // ErrBusy means that a call wasn't started, because too many are still running.
 var ErrBusy = errors.New("too many earlier calls have ignored their context, and are still running")
@@ -43,7 +43,7 @@ func (c *Calls) IsIdle() bool {
 func (c *Calls) begin(subject string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running == c.Max || c.bySubject[subject] == perSubject {
+	if c.running == c.Max || c.bySubject[subject] == maxCallsPerSubject {
 		return false
 	}
 	if c.bySubject == nil {
