@@ -44,12 +44,12 @@ func mutants() []mutant {
 	return []mutant{
 		{"a repeated transfer gets the same answer", "owner of two leaves", 0,
 			onReceive(func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
-				p.accepted, p.dropped = nil, Version{}
+				p.accepted, p.lastForgotten = nil, Version{}
 				return receive(v, msg)
 			})},
 		{"Forgotten", "one of three suspects the owner", 12,
 			onReceive(func(p *Partition, v *replica.View, msg Message, receive receiver) (Message, Effect) {
-				p.dropped = Version{}
+				p.lastForgotten = Version{}
 				return receive(v, msg)
 			})},
 		{"old transfers are rejected", "join of a third", 17,

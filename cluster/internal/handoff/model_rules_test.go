@@ -113,7 +113,7 @@ func (m *model) view(i replica.Incarnation, r *process) *replica.View {
 // load makes a Partition of r. The Partition is valid until the next load.
 func (m *model) load(r *process) *Partition {
 	p := &m.partition
-	*p = Partition{state: r.state, version: r.version.version(), fence: r.fence.version(), dropped: r.dropped.version(),
+	*p = Partition{state: r.state, version: r.version.version(), fence: r.fence.version(), lastForgotten: r.dropped.version(),
 		sent: r.sent.version(), receiver: replica.Incarnation(r.receiver), accepted: m.accepted[:0]}
 	for i, v := range r.accepted {
 		if v != 0 {
@@ -135,7 +135,7 @@ func (m *model) load(r *process) *Partition {
 // save is the reverse of load. Fields without a meaning in the current state are zero.
 func (r *process) save(p *Partition) {
 	r.state, r.version, r.sent, r.receiver = p.state, stampOf(p.version), 0, 0
-	r.fence, r.dropped = stampOf(p.fence), stampOf(p.dropped)
+	r.fence, r.dropped = stampOf(p.fence), stampOf(p.lastForgotten)
 	if p.state == Sending || p.state == Uncertain {
 		r.sent = stampOf(p.sent)
 	}

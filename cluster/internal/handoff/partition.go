@@ -9,14 +9,14 @@ import (
 // Partition is one replica's handoff state for one partition. The zero value is the state of a new
 // replica. A Partition is not safe for concurrent use.
 type Partition struct {
-	state    State
-	version  Version // the latest version seen
-	fence    Version // transfers up to this version are rejected
-	sent     Version // Sending, Uncertain: the version at the end of the ownership
-	receiver replica.Incarnation
-	accepted []transfer // the latest transfer from each sender
-	dropped  Version    // the latest version removed from accepted
-	claim    *claim     // nil if no claim is in progress
+	state         State
+	version       Version // the latest version seen
+	fence         Version // transfers up to this version are rejected
+	sent          Version // Sending, Uncertain: the version at the end of the ownership
+	receiver      replica.Incarnation
+	accepted      []transfer // the latest transfer from each sender
+	lastForgotten Version    // the latest version removed from accepted
+	claim         *claim     // nil if no claim is in progress
 }
 
 type transfer struct {
@@ -88,7 +88,7 @@ func (p *Partition) ViewChanged(v *replica.View) {
 	p.accepted = slices.DeleteFunc(p.accepted, func(t transfer) bool {
 		departed := v.HasDeparted(t.from)
 		if departed {
-			p.dropped = later(p.dropped, t.version)
+			p.lastForgotten = later(p.lastForgotten, t.version)
 		}
 		return departed
 	})
@@ -96,7 +96,7 @@ func (p *Partition) ViewChanged(v *replica.View) {
 
 // Pending returns the message to a replica that is due now, if any. The message stays due until
 // Receive gets an answer. An uncertain replica sends its query to likelyOwner.
-func (p *Partition) Pending(v *replica.View, to, mayOwn replica.Incarnation) (Message, bool) {
+func (p *Partition) Pending(v *replica.View, to, likelyOwner replica.Incarnation) (Message, bool) {
 	m := Message{From: v.Self, To: to, Version: p.sent}
 	switch {
 	case to == v.Self:
@@ -105,7 +105,7 @@ func (p *Partition) Pending(v *replica.View, to, mayOwn replica.Incarnation) (Me
 		m.Kind = Transfer
 	case p.Awaits(to) && slices.Contains(v.Members, to):
 		m.Kind, m.Version, m.View = Claim, p.claim.version, v.Hash
-	case p.state == Uncertain && mayOwn == to:
+	case p.state == Uncertain && likelyOwner == to:
 		m.Kind = Query
 	default:
 		return Message{}, false

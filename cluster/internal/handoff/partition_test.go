@@ -80,7 +80,7 @@ func TestReceive(t *testing.T) {
 	accepted := before(None)
 	accepted.accepted = []transfer{{1, at(4, 2)}}
 	departed := before(None)
-	departed.dropped = at(4, 2)
+	departed.lastForgotten = at(4, 2)
 	for _, c := range []struct {
 		message string
 		view    *replica.View

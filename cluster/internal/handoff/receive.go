@@ -65,7 +65,7 @@ func (p *Partition) receiveTransfer(v *replica.View, m Message) (Kind, Effect) {
 		p.accept(m)
 		p.own(m.Version)
 		return Accepted, Replace
-	case !m.Version.After(p.dropped):
+	case !m.Version.After(p.lastForgotten):
 		return Forgotten, Nothing
 	default:
 		return Rejected, Nothing

@@ -21,7 +21,7 @@ const (
 	callTimeout    = 2 * time.Second
 	timeoutPerByte = time.Microsecond
 	// maxAnswerBytes is the size at which a batch of answers is full.
-	maxAnswers = 256 << 10
+	maxAnswerBytes = 256 << 10
 )
 
 // send sends a batch and handles the answers.
@@ -57,19 +57,19 @@ func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte
 		return nil, fmt.Errorf("ownership: %w", err)
 	}
 	answers := partition.NewBatch(from)
-	needsPass := false
+	needsScan := false
 	defer func() { // wake moveLoop only once per batch, because it scans all partitions
-		if needsPass {
-			o.moves.Send()
+		if needsScan {
+			o.movesDue.Send()
 		}
 	}()
 	for i := range messages {
-		if len(answers) > maxAnswers {
+		if len(answers) > maxAnswerBytes {
 			break
 		}
 		var isDue bool
 		answers, isDue, err = o.receive(answers, &messages[i], now)
-		needsPass = needsPass || isDue
+		needsScan = needsScan || isDue
 		if err != nil {
 			return answers, fmt.Errorf("ownership: %w", err)
 		}

@@ -13,7 +13,7 @@ const maxDecisions = 1 << 16
 
 // decisionQueue holds the IDs of the requests that the owner charged, until the next copy. Requests
 // can't call the Table directly; see chargeQueue.
-type decisions struct {
+type decisionQueue struct {
 	mu      sync.Mutex
 	waiting []decision
 }
@@ -51,7 +51,7 @@ func (o *Ownership) collectDecisions(now clock.Instant) {
 	}
 }
 
-func (q *decisions) add(d decision) {
+func (q *decisionQueue) add(d decision) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.waiting) < maxDecisions {
@@ -59,7 +59,7 @@ func (q *decisions) add(d decision) {
 	}
 }
 
-func (q *decisions) take() (taken []decision) {
+func (q *decisionQueue) take() (taken []decision) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	taken, q.waiting = q.waiting, nil

@@ -18,7 +18,7 @@ func (o *Ownership) copyLoop(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-o.copies:
+		case <-o.copiesDue:
 		case <-o.Store.Changed():
 		}
 	}
@@ -31,7 +31,7 @@ func (o *Ownership) sendCopies(ctx context.Context) (isActive bool) {
 		return false
 	}
 	waits := false
-	for _, i := range o.lackStandbys() {
+	for _, i := range o.partitionsNeedingStandby() {
 		waits = o.chooseStandby(i) || waits
 	}
 	o.mu.Lock()
@@ -39,15 +39,15 @@ func (o *Ownership) sendCopies(ctx context.Context) (isActive bool) {
 	o.collectChanges()
 	calls, isActive := o.table.TakeCopies()
 	for _, c := range calls {
-		o.Go("copying to a standby", func() { o.copy(ctx, c) })
+		o.Go("copying to a standby", func() { o.sendCopyBatch(ctx, c) })
 	}
 	return isActive || waits
 }
 
-func (o *Ownership) lackStandbys() []int {
+func (o *Ownership) partitionsNeedingStandby() []int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.table.LackStandbys(o.Now())
+	return o.table.PartitionsNeedingStandby(o.Now())
 }
 
 // chooseStandby gives partition i a standby if needed. It locks o.mu for one partition at a time,
@@ -81,7 +81,7 @@ func (o *Ownership) collectChanges() {
 	o.Store.Changes(now, wanted, func(i int, changes []byte) { o.table.PutChanges(i, changes, now) })
 }
 
-func (o *Ownership) copy(ctx context.Context, c partition.Call) {
+func (o *Ownership) sendCopyBatch(ctx context.Context, c partition.Call) {
 	err := o.send(ctx, c.To, c.Batch)
 	o.mu.Lock()
 	defer o.mu.Unlock()

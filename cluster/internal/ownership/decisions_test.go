@@ -70,7 +70,7 @@ func TestWholeCopyNamesItsCharges(t *testing.T) {
 				}
 				ask(400)
 				time.Sleep(time.Second)
-				owner.copies.Send()
+				owner.copiesDue.Send()
 				synctest.Wait() // the loop sleeps for CopyInterval
 
 				ask(600) // a partition remembers just that many
@@ -103,5 +103,5 @@ func sendWholeCopy(t *testing.T, o *Ownership, i int) {
 	o.mu.Lock()
 	whole, _ := o.table.TakeCopies()
 	o.mu.Unlock()
-	o.copy(t.Context(), whole[0])
+	o.sendCopyBatch(t.Context(), whole[0])
 }

@@ -483,7 +483,7 @@ func TestUncertainReplicasDontWakeEachOther(t *testing.T) {
 		}
 		for _, m := range g.all {
 			time.Sleep(moveInterval / 7) // in step, each would be woken while its own calls are in flight
-			m.moves.Send()
+			m.movesDue.Send()
 		}
 		before := g.calls.Load()
 		time.Sleep(passes * moveInterval)

@@ -37,14 +37,14 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 	// snapshot could otherwise undo a later reset.
 	defer o.SaveAgain()
 	left := partition.Unfinished{Needed: ring.Partitions}
-	for heard := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
+	for lastReachable := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
 		now := o.Now()
 		latest := o.unfinished(now)
 		if latest.HasReceiver {
-			heard = now
+			lastReachable = now
 		}
 		err := context.Cause(ctx)
-		if now.Sub(heard) > aloneTimeout {
+		if now.Sub(lastReachable) > aloneTimeout {
 			err = errNoReceiver
 		}
 		if latest.IsReplaced { // the members now ignore this replica, so keep the previous counts
@@ -87,7 +87,7 @@ func (o *Ownership) PassOnRetired(ctx context.Context) {
 	}
 	for i := 0; i < ring.Partitions; {
 		batch := partition.NewBatch(to)
-		for ; i < ring.Partitions && len(batch) <= maxMoves; i++ {
+		for ; i < ring.Partitions && len(batch) <= maxBatchBytes; i++ {
 			batch = o.appendRetired(batch, i)
 		}
 		if isEmpty := len(batch) == len(partition.NewBatch(to)); isEmpty {

@@ -14,9 +14,9 @@ import (
 
 // losses tracks lost partitions and unreadable items, for the metrics and the log.
 type losses struct {
-	count    int64           // total number of lost partitions, logged or not
-	blank    map[int]error   // partitions taken over without a current copy; a snapshot may fill them
-	unlogged map[error][]int // lost partitions not yet logged, keyed by reason
+	count          int64           // total number of lost partitions, logged or not
+	awaitingReload map[int]error   // partitions taken over without a current copy; a snapshot may fill them
+	unlogged       map[error][]int // lost partitions not yet logged, keyed by reason
 
 	nextWarning clock.Instant // the earliest time of the next warning about unreadable items
 	unreadable  int64         // total number of unreadable items
@@ -24,15 +24,15 @@ type losses struct {
 
 // recordLossUnlessSaved records the loss of partition i. If a snapshot may still have the buckets,
 // it schedules a reload instead, and Refill decides. o.mu is held.
-func (o *Ownership) loseUnlessSaved(i int, reason error) {
-	if !o.Saves || errors.Is(reason, store.ErrNoRoom) {
-		o.lose(i, reason)
+func (o *Ownership) recordLossUnlessSaved(i int, reason error) {
+	if !o.SavesSnapshots || errors.Is(reason, store.ErrNoRoom) {
+		o.recordLoss(i, reason)
 		return
 	}
-	if o.losses.blank == nil {
-		o.losses.blank = map[int]error{}
+	if o.losses.awaitingReload == nil {
+		o.losses.awaitingReload = map[int]error{}
 	}
-	o.losses.blank[i] = reason
+	o.losses.awaitingReload[i] = reason
 	o.Reload()
 }
 
@@ -41,7 +41,7 @@ func (o *Ownership) loseUnlessSaved(i int, reason error) {
 // false, it hasn't finished, and Refill must be called again.
 func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	o.mu.Lock()
-	blank := slices.Collect(maps.Keys(o.losses.blank))
+	blank := slices.Collect(maps.Keys(o.losses.awaitingReload))
 	o.mu.Unlock()
 	if !load() {
 		return
@@ -49,16 +49,16 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, i := range blank {
-		if reason := o.losses.blank[i]; reason != nil {
-			delete(o.losses.blank, i)
-			o.lose(i, reason)
+		if reason := o.losses.awaitingReload[i]; reason != nil {
+			delete(o.losses.awaitingReload, i)
+			o.recordLoss(i, reason)
 		}
 	}
 }
 
 // recordLoss counts a partition that has lost some or all of its buckets. o.mu is held, so another
 // goroutine writes the log.
-func (o *Ownership) lose(i int, reason error) {
+func (o *Ownership) recordLoss(i int, reason error) {
 	o.losses.count++
 	if o.losses.unlogged == nil {
 		o.losses.unlogged = map[error][]int{}

@@ -50,7 +50,7 @@ func (o *Ownership) Partitions() []Partition {
 	all := make([]Partition, ring.Partitions)
 	o.mu.Lock()
 	for i := range all {
-		all[i] = Partition{State: o.state(i), Owner: o.Owner(i)}
+		all[i] = Partition{State: o.stateName(i), Owner: o.Owner(i)}
 	}
 	o.mu.Unlock()
 	if v := o.View(); v != nil {
@@ -62,7 +62,7 @@ func (o *Ownership) Partitions() []Partition {
 }
 
 // stateName returns the value of Partition.State for partition i. o.mu is held.
-func (o *Ownership) state(i int) string {
+func (o *Ownership) stateName(i int) string {
 	switch role := o.table.Status(i).Role; {
 	case role == partition.Owner:
 		return "owned"

@@ -19,7 +19,7 @@ const (
 	reportInterval = 5 * time.Millisecond
 	// maxBatchBytes is the size at which a batch is full. It is small, because requests for the
 	// partitions in a batch wait until the whole batch has arrived.
-	maxMoves = 64 << 10
+	maxBatchBytes = 64 << 10
 	// After a large batch the sender sleeps delayPerByte for each byte. That limits moves to 2
 	// MB/s, so that they barely delay requests.
 	delayPerByte = 500 * time.Nanosecond
@@ -27,27 +27,27 @@ const (
 
 // moveLoop sends the due messages. It sleeps while no partition is active.
 func (o *Ownership) moveLoop(ctx context.Context) {
-	for idle.Wait(ctx, o.moves) {
+	for idle.Wait(ctx, o.movesDue) {
 		for ctx.Err() == nil {
-			isActive := o.pass(ctx)
+			isActive := o.startDueCalls(ctx)
 			if !isActive {
 				break
 			}
-			idle.WaitAtMost(ctx, o.moves, moveInterval)
+			idle.WaitAtMost(ctx, o.movesDue, moveInterval)
 		}
 	}
 }
 
 // reportLoop wakes moveLoop once for many charges, because moveLoop scans all partitions.
 func (o *Ownership) reportLoop(ctx context.Context) {
-	for idle.Wait(ctx, o.charged) {
-		o.moves.Send()
+	for idle.Wait(ctx, o.reportsDue) {
+		o.movesDue.Send()
 		idle.Sleep(ctx, reportInterval)
 	}
 }
 
 // startDueCalls starts the calls that are due now, one at most for each member.
-func (o *Ownership) pass(ctx context.Context) (isActive bool) {
+func (o *Ownership) startDueCalls(ctx context.Context) (isActive bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	due, isActive := o.table.Due(o.Now())
@@ -57,14 +57,14 @@ func (o *Ownership) pass(ctx context.Context) (isActive bool) {
 	for _, to := range o.View().Members {
 		if len(due[to]) > 0 && !o.calling[to] {
 			o.calling[to] = true
-			o.Go("calling about partitions", func() { o.call(ctx, to, due[to]) })
+			o.Go("calling about partitions", func() { o.sendDue(ctx, to, due[to]) })
 		}
 	}
 	return isActive
 }
 
 // sendDue sends a member one batch with the due messages of the given partitions.
-func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int) {
+func (o *Ownership) sendDue(ctx context.Context, to replica.Incarnation, due []int) {
 	defer func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -84,18 +84,18 @@ func (o *Ownership) call(ctx context.Context, to replica.Incarnation, due []int)
 	}
 	for _, i := range due {
 		batch = o.appendDue(batch, i, to)
-		if len(batch) > maxMoves {
+		if len(batch) > maxBatchBytes {
 			break
 		}
 	}
 	if err := o.send(ctx, to, batch); err != nil {
 		return
 	}
-	if len(batch) > maxMoves/2 && !o.View().Leaving {
+	if len(batch) > maxBatchBytes/2 && !o.View().Leaving {
 		idle.Sleep(ctx, time.Duration(len(batch))*delayPerByte)
 	}
-	if len(batch) > maxMoves {
-		o.moves.Send() // the batch was full, so more partitions may be due
+	if len(batch) > maxBatchBytes {
+		o.movesDue.Send() // the batch was full, so more partitions may be due
 	}
 }
 

@@ -33,14 +33,14 @@ import (
 
 // Config connects an Ownership with its replica.
 type Config struct {
-	Self        replica.Incarnation
-	Store       *store.Store // must track changes; see store.Config
-	Answers     *transport.AnswerCache
-	Slots       Slots
-	Saves       bool          // the replica has snapshots, and calls the methods in snapshots.go
-	Reload      func()        // schedules a call of Refill if SavesSnapshots; must not block
-	Checks      bool          // verify the invariants after each step; for tests
-	ConnectTime time.Duration // extra time for distant replicas to connect to a new member
+	Self           replica.Incarnation
+	Store          *store.Store // must track changes; see store.Config
+	Answers        *transport.AnswerCache
+	Slots          Slots
+	SavesSnapshots bool          // the replica has snapshots, and calls the methods in snapshots.go
+	Reload         func()        // schedules a call of Refill if SavesSnapshots; must not block
+	Checks         bool          // verify the invariants after each step; for tests
+	ConnectDelay   time.Duration // extra time for distant replicas to connect to a new member
 
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the
 	// payload. The timeout grows if either replica is overloaded.
@@ -74,11 +74,11 @@ type Ownership struct {
 	*partition.Routes
 	arrival   atomic.Value // the chan struct{} that Arrival returns
 	lastAlive atomic.Int64 // the clock.Instant at which the process was last seen running
-	charges   charges
-	decisions decisions
+	charges   chargeQueue
+	decisions decisionQueue
 
 	// Each signal wakes one goroutine of Run, or the saver of snapshots.
-	moves, copies, charged, saves idle.Signal
+	movesDue, copiesDue, reportsDue, saveDue idle.Signal
 
 	mu             sync.Mutex // never held during a call
 	table          *partition.Table
@@ -92,18 +92,18 @@ type Ownership struct {
 // New returns an Ownership that owns nothing.
 func New(c Config) *Ownership {
 	o := &Ownership{
-		Config:  c,
-		charges: charges{max: cmp.Or(c.Store.Stats().MaxBytes/bytesPerCharge, defaultMaxCharges)},
-		moves:   idle.NewSignal(),
-		copies:  idle.NewSignal(),
-		charged: idle.NewSignal(),
-		saves:   idle.NewSignal(),
-		calling: map[replica.Incarnation]bool{},
+		Config:     c,
+		charges:    chargeQueue{max: cmp.Or(c.Store.Stats().MaxBytes/bytesPerCharge, defaultMaxCharges)},
+		movesDue:   idle.NewSignal(),
+		copiesDue:  idle.NewSignal(),
+		reportsDue: idle.NewSignal(),
+		saveDue:    idle.NewSignal(),
+		calling:    map[replica.Incarnation]bool{},
 	}
 	o.table = partition.NewTable(partition.Config{
 		Self: c.Self, Partitions: ring.Partitions, MaxLedgerSize: o.charges.max, Checks: c.Checks,
 		Store: storeAdapter{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
-		Charges: o.charges.take, CopiesDue: o.copies.Send, ConnectTime: c.ConnectTime,
+		TakeCharges: o.charges.take, ScheduleCopies: o.copiesDue.Send, ConnectDelay: c.ConnectDelay,
 	})
 	o.Routes = o.table.Routes
 	o.arrival.Store(make(chan struct{}))
@@ -120,8 +120,8 @@ func (o *Ownership) SetView(v replica.View) {
 	if v.Leaving {
 		o.markUnsaved() // the final snapshot must include copies that no owner has confirmed
 	}
-	o.moves.Send()
-	o.copies.Send()
+	o.movesDue.Send()
+	o.copiesDue.Send()
 }
 
 // OwnAll makes a standalone replica the owner of all partitions.

@@ -70,7 +70,7 @@ func (o *Ownership) resume() {
 	o.suspensions++
 	if !hasStayed {
 		o.table.Suspend(o.Now())
-		o.moves.Send()
+		o.movesDue.Send()
 	}
 	o.lastAlive.Store(int64(o.Now()))
 	o.announceArrival()

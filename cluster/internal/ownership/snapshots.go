@@ -25,21 +25,21 @@ type saveProgress struct {
 	begun, saved int  // the last snapshot that has begun, and the last one in the storage
 	// firstComplete holds, for each partition, the number of the first snapshot that includes all
 	// buckets that this replica acquired or merged.
-	arrival [ring.Partitions]int
+	firstComplete [ring.Partitions]int
 }
 
-func (s *saveProgress) recordArrival(i int) { s.arrival[i] = s.begun + 1 }
+func (s *saveProgress) recordArrival(i int) { s.firstComplete[i] = s.begun + 1 }
 
-func (s *saveProgress) hasSavedArrivals(i int) bool { return s.saved >= s.arrival[i] }
+func (s *saveProgress) hasSavedArrivals(i int) bool { return s.saved >= s.firstComplete[i] }
 
 func (o *Ownership) markUnsaved() {
 	o.progress.hasUnsaved = true
-	o.saves.Send()
+	o.saveDue.Send()
 }
 
 // Changed returns a channel that receives when HasUnsaved becomes true. It works only while Run is
 // running; a standalone replica uses store.Store.Changed.
-func (o *Ownership) Changed() <-chan struct{} { return o.saves }
+func (o *Ownership) Changed() <-chan struct{} { return o.saveDue }
 
 // HasUnsaved reports whether there are changes since the last call of CopyAll or CopyChanges.
 func (o *Ownership) HasUnsaved() bool {
@@ -47,7 +47,7 @@ func (o *Ownership) HasUnsaved() bool {
 	defer o.mu.Unlock()
 	o.table.RecordCharges()
 	o.collectChanges()
-	o.copies.Send()
+	o.copiesDue.Send()
 	return o.progress.hasUnsaved
 }
 
@@ -150,7 +150,7 @@ func (o *Ownership) SaveAgain() {
 // tokens are refilled, and calendar windows end by the current clock. Unreadable items are skipped;
 // Restore fails only if no partition is readable.
 func (o *Ownership) Restore(name string, whole, changes []byte, age time.Duration) error {
-	defer o.moves.Send()
+	defer o.movesDue.Send()
 	saved := new(pb.SavedPartitions)
 	skipped := pb.ReadList(whole, saved)
 	if changes != nil {
@@ -202,22 +202,22 @@ func patch(whole *pb.SavedPartitions, changes []byte, skipped *unreadable.Items)
 func (o *Ownership) restore(i int, c *pb.Copy, name string, made clock.Instant) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	delete(o.losses.blank, i)
+	delete(o.losses.awaitingReload, i)
 	o.table.Restore(i, c, name, made, o.Now())
 }
 
 // NeedsSnapshot reports whether the named snapshot has a copy that isn't safe at its owner yet, and
 // that no later snapshot contains.
-func (o *Ownership) Needs(name string) bool {
+func (o *Ownership) NeedsSnapshot(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.table.Needs(name)
+	return o.table.NeedsSnapshot(name)
 }
 
 // AskOwners starts polling the other owners until they have saved all buckets that they acquired or
 // merged.
 func (o *Ownership) AskOwners() {
-	defer o.moves.Send()
+	defer o.movesDue.Send()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.table.AskOwners(o.Now())

@@ -26,7 +26,7 @@ func (p *partition) check() error {
 		{"a successor is a member", p.refusals.successor == 0 || slices.Contains(p.view.Members, p.refusals.successor)},
 		{"a successor hasn't refused", !p.refusals.hasRefused(p.refusals.successor, p.now)},
 		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.refusals.successor != p.Self},
-		{"a standby with a whole copy has a name", !isOwner || p.standby.since != 0 || p.standby.replica != 0},
+		{"a standby with a whole copy has a name", !isOwner || p.standby.missingSince != 0 || p.standby.replica != 0},
 		{"consents belong to a running claim", p.handoff.Claiming() || len(p.consents) == 0},
 		{"an owner knows no other owner", !isOwner || p.namedOwner.replica == 0},
 		{"no copy is later than the latest known owner", !p.position.version.After(p.handoff.Version())},

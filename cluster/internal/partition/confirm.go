@@ -25,9 +25,9 @@ const SubstituteDelay = 3 * time.Second
 // confirmProgress tracks the requests for the owner's confirmation.
 type confirmProgress struct {
 	since, next   clock.Instant // when the requests began, and the earliest time of the next one
-	answered      clock.Instant // when the owner last answered
+	answeredAt    clock.Instant // when the owner last answered
 	lacksSiblings bool          // the owner's last answer showed that it lacks a sibling
-	given         history       // history of the siblings last sent to a substitute
+	sentSiblings  history       // history of the siblings last sent to a substitute
 }
 
 func (c *confirmProgress) start(now clock.Instant) { c.since, c.next = now, now }
@@ -41,7 +41,7 @@ func (c *confirmProgress) backOff(now clock.Instant) {
 // It doesn't consider reports.
 func (p *partition) needsConfirmation() bool { return p.retention != released || len(p.siblings) > 0 }
 
-func (p *partition) shouldAsk() bool {
+func (p *partition) shouldRequestConfirmation() bool {
 	return p.ledger.IsWaiting() || p.needsConfirmation() && p.now >= p.confirmProgress.next
 }
 
@@ -64,12 +64,12 @@ func (p *partition) confirmer() replica.Incarnation {
 }
 
 // confirmationRequest returns the sendReports message for the owner or a substitute.
-func (p *partition) askForConfirmation(to replica.Incarnation) Message {
+func (p *partition) confirmationRequest(to replica.Incarnation) Message {
 	m := Message{Message: handoff.Message{Kind: sendReports}, isLeaving: p.view.Leaving}
 	if isSubstitute := to != p.Owner(p.number); isSubstitute {
-		p.keepUnlessIn(nil)
+		p.keepAsSiblingUnlessIn(nil)
 		m.siblings, m.isLeaving, m.isLastResort = p.siblings, true, true
-		p.confirmProgress.given = p.siblingHistory()
+		p.confirmProgress.sentSiblings = p.siblingHistory()
 		return m
 	}
 	if p.ledger.Written == p.ledger.Acknowledged { // one report is in flight at a time
@@ -132,11 +132,11 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.hadOwner = true
 	p.ledger.Acknowledge(m.lastReports[p.Self])
-	p.confirmProgress.answered = p.now
+	p.confirmProgress.answeredAt = p.now
 
 	// If the owner lacks our buckets, they become a sibling, which the next request carries.
 	if p.retention != released {
-		p.keepUnlessIn(m.history())
+		p.keepAsSiblingUnlessIn(m.history())
 	}
 	p.confirmSiblings(m)
 	lacksSiblings := p.hasUnconfirmedSibling()
@@ -204,7 +204,7 @@ func (p *partition) hasUnconfirmedSibling() bool {
 // siblings as a substitute, this replica drops them and ends its retention.
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
-		p.siblings = p.siblingsBeyond(p.confirmProgress.given) // a snapshot may have been loaded during the call
+		p.siblings = p.siblingsNotIn(p.confirmProgress.sentSiblings) // a snapshot may have been loaded during the call
 		p.release()
 	}
 	p.Redirect(p.number, m.owner)
@@ -230,7 +230,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 	t.RecordCharges()
 	for i := range t.partitions {
 		switch p := &t.partitions[i]; {
-		case !t.view.Leaving, p.isNeeded():
+		case !t.view.Leaving, p.hasUnconfirmedBuckets():
 			u.Needed++
 		case p.ledger.IsWaiting():
 			u.Unreported++
@@ -238,7 +238,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 			u.Unsafe++
 		}
 	}
-	u.Unreported = max(u.Unreported, len(t.held)) // at least one partition of each owner
+	u.Unreported = max(u.Unreported, len(t.heldRefunds)) // at least one partition of each owner
 	mayReceive := func(m replica.Incarnation) bool { return m != t.Self && !t.healthOf(m).isCutOff }
 	u.HasReceiver, u.IsReplaced = slices.ContainsFunc(t.view.Staying, mayReceive), t.isReplaced()
 	return u
@@ -246,6 +246,6 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 
 // hasUnconfirmedBuckets reports whether the replica has buckets of the partition that no owner is
 // known to have.
-func (p *partition) isNeeded() bool {
+func (p *partition) hasUnconfirmedBuckets() bool {
 	return p.handoff.State() != handoff.None || p.retention.awaitsConfirmation() || p.hasUnconfirmedSibling()
 }

@@ -21,22 +21,22 @@ import (
 // of this time, or more if the standby is slow or silent.
 const CopyInterval = 100 * time.Millisecond
 
-// maxOutbox bounds the bytes in the outbox of a slow standby.
-const maxOutbox = 2 << 20
+// maxOutboxBytes bounds the bytes in the outbox of a slow standby.
+const maxOutboxBytes = 2 << 20
 
 // outbox queues the copies for one replica. They arrive in order, because the next call waits for
 // the end of the last call.
 type outbox struct {
-	copies         // queued for the next call
-	sending copies // the batch in flight, if any
-	spare   []byte // the last batch's buffer, reused until the outbox is idle
+	copyBatch           // queued for the next call
+	sending   copyBatch // the batch in flight, if any
+	spare     []byte    // the last batch's buffer, reused until the outbox is idle
 }
 
-// maxSpare bounds outbox.spare. It is enough for a change in every partition.
-const maxSpare = 256 << 10
+// maxSpareBytes bounds outbox.spare. It is enough for a change in every partition.
+const maxSpareBytes = 256 << 10
 
 // copyBatch is an encoded batch of copyBuckets and dropCopy messages.
-type copies struct {
+type copyBatch struct {
 	batch      []byte
 	partitions []int
 	since      clock.Instant // lower bound on the time of the batch's oldest change
@@ -75,7 +75,7 @@ func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
 // whole copy later.
 func (p *partition) putCopy(c bucketCopy) {
 	box := p.outboxOf(p.standby.replica)
-	if len(box.batch) > maxOutbox {
+	if len(box.batch) > maxOutboxBytes {
 		p.loseStandby()
 		return
 	}
@@ -126,7 +126,7 @@ func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 			isActive = true
 		case len(box.batch) > 0:
 			isActive = true
-			box.sending, box.copies = box.copies, copies{}
+			box.sending, box.copyBatch = box.copyBatch, copyBatch{}
 			calls = append(calls, Call{to, box.sending.batch, box})
 		default:
 			box.spare = nil
@@ -140,7 +140,7 @@ func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	t.now = now
 	t.counts.CopiedBytes += int64(len(c.Batch))
-	ended := (*partition).copied
+	ended := (*partition).copyDelivered
 	if hasFailed {
 		t.counts.CopyErrors++
 		ended = (*partition).repeatCopy
@@ -148,19 +148,19 @@ func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 	for _, i := range c.box.sending.partitions {
 		ended(&t.partitions[i], c.To)
 	}
-	if cap(c.Batch) <= maxSpare {
+	if cap(c.Batch) <= maxSpareBytes {
 		c.box.spare = c.Batch
 	}
-	c.box.sending = copies{}
+	c.box.sending = copyBatch{}
 }
 
 // copyDelivered records that a call reached a member. If the call brought a new standby its whole
 // copy, all other members are told to drop their copies.
-func (p *partition) copied(to replica.Incarnation) {
-	if p.standby.replica != to || p.standby.since == 0 {
+func (p *partition) copyDelivered(to replica.Incarnation) {
+	if p.standby.replica != to || p.standby.missingSince == 0 {
 		return
 	}
-	p.standby.since = 0
+	p.standby.missingSince = 0
 	p.dropOtherCopies()
 }
 
@@ -185,7 +185,7 @@ func (t *Table) RepeatDrops(now clock.Instant) {
 			p.dropOtherCopies()
 		}
 	}
-	t.CopiesDue()
+	t.ScheduleCopies()
 }
 
 // repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another
@@ -195,10 +195,10 @@ func (p *partition) repeatCopy(to replica.Incarnation) {
 	case !p.isOwner(): // the next owner sends its own copies
 	case p.standby.replica == to:
 		p.loseStandby()
-	case p.standby.since == 0: // otherwise copyDelivered will send the dropCopy
+	case p.standby.missingSince == 0: // otherwise copyDelivered will send the dropCopy
 		p.putDrop(to)
 	}
-	p.CopiesDue()
+	p.ScheduleCopies()
 }
 
 // receiveCopy installs a copy from the owner. It returns the kind of the answer, or 0 if all is
@@ -216,7 +216,7 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 		// We have sent the partition to B, and B's first copy has overtaken its answer. Until that
 		// answer comes, we must keep our buckets to be able to repeat the transfer (script 20).
 		return sendAgain
-	case p.dropped.contains(c.position):
+	case p.historyAtDrop.contains(c.position):
 		// A's copy was held up on its way. Meanwhile A has chosen another standby, and its dropCopy
 		// has reached us first. If we took the copy, we would be a standby that never gets changes,
 		// and decide from old counts in any later outage (script 35).
@@ -255,20 +255,20 @@ func (p *partition) canBeReplacedBy(c *bucketCopy) bool {
 // answer, or 0 if no answer is needed.
 func (p *partition) receiveDrop(owner ancestry) (answer handoff.Kind) {
 	p.hadOwner = true
-	if !p.dropped.contains(owner.position) {
-		p.dropped = owner.history()
+	if !p.historyAtDrop.contains(owner.position) {
+		p.historyAtDrop = owner.history()
 	}
 	switch {
 	case p.isOwner(), p.position.after(owner.position):
 		return 0 // a late message from a former owner
 	case p.handoff.State() != handoff.None:
 		return sendAgain // we don't know yet that our ownership has ended
-	case p.hasBucketsBeyond(owner.history()):
+	case p.hasBucketsNotIn(owner.history()):
 		// We are the standby of A, and C tells us to drop a copy whose counts C lacks. C may be a
 		// second owner after a split, while A still relies on us (script 32), or C may have claimed
 		// the partition without reaching us (script 21). So we keep the buckets, and offer them as
 		// a sibling. Their merge brings another dropCopy.
-		p.keepUnlessIn(owner.history())
+		p.keepAsSiblingUnlessIn(owner.history())
 		p.freshness = stale
 		return 0
 	case p.retention != released:

@@ -35,15 +35,15 @@ func BenchmarkCopies(b *testing.B) {
 // A standby whose call never ends will get a whole copy later.
 func TestOutboxIsBounded(t *testing.T) {
 	const owner, standby = 1, 2
-	table := NewTable(Config{Self: owner, Partitions: 1, CopiesDue: func() {}})
+	table := NewTable(Config{Self: owner, Partitions: 1, ScheduleCopies: func() {}})
 	table.partitions[0].standby.replica = standby
 	changes := make([]byte, 1000)
-	for range 2 * maxOutbox / len(changes) {
+	for range 2 * maxOutboxBytes / len(changes) {
 		if table.HasStandby(0) {
 			table.PutChanges(0, changes, 0)
 		}
 	}
-	if size := len(table.outboxes[standby].batch); size > maxOutbox+2*len(changes) || table.HasStandby(0) {
-		t.Errorf("outbox holds %d bytes, HasStandby(0) = %t; want at most %d, false", size, table.HasStandby(0), maxOutbox+2*len(changes))
+	if size := len(table.outboxes[standby].batch); size > maxOutboxBytes+2*len(changes) || table.HasStandby(0) {
+		t.Errorf("outbox holds %d bytes, HasStandby(0) = %t; want at most %d, false", size, table.HasStandby(0), maxOutboxBytes+2*len(changes))
 	}
 }

@@ -69,7 +69,7 @@ func (h history) contains(positions ...position) bool {
 
 // mergeHistory adds the history of merged buckets to a.past. It interleaves the two histories, so
 // that truncation drops the oldest terms of both.
-func (a *ancestry) learn(other history) {
+func (a *ancestry) mergeHistory(other history) {
 	united := history{a.position}
 	for i := range max(len(other), len(a.past)) {
 		for _, h := range []history{other, a.past} {

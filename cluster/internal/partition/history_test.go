@@ -15,7 +15,7 @@ func TestHistoryForgetsTheOldestTerms(t *testing.T) {
 	}
 	for owner := replica.Incarnation(1); owner <= last; owner++ {
 		p := ancestry{position: position{term: term(owner), seq: 5}}
-		p.learn(h)
+		p.mergeHistory(h)
 		h = p.history()
 	}
 	for q, want := range map[position]bool{

@@ -10,16 +10,16 @@ import (
 
 // peers is what a replica knows about the other replicas.
 type peers struct {
-	view     *replica.View                         // never nil
-	departed map[replica.Incarnation]clock.Instant // when each former member departed
-	joined   map[replica.Incarnation]clock.Instant // when each member appeared, if after our first view
-	failing  map[replica.Incarnation]clock.Instant // since when all calls to each member have failed
-	observed *observation                          // cached result of currentHealth, or nil
+	view         *replica.View                         // never nil
+	departed     map[replica.Incarnation]clock.Instant // when each former member departed
+	joined       map[replica.Incarnation]clock.Instant // when each member appeared, if after our first view
+	failingSince map[replica.Incarnation]clock.Instant // since when all calls to each member have failed
+	cachedHealth *clusterHealth                        // cached result of currentHealth, or nil
 }
 
 func newPeers(self replica.Incarnation) peers {
 	type times = map[replica.Incarnation]clock.Instant
-	return peers{view: &replica.View{Self: self}, departed: times{}, joined: times{}, failing: times{}}
+	return peers{view: &replica.View{Self: self}, departed: times{}, joined: times{}, failingSince: times{}}
 }
 
 // SetView sets the members and the assigned owners, and fills in Self. From the first view on, the
@@ -44,7 +44,7 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	}
 	t.RememberView(&v)
 	t.expiry.Store(int64(now.Add(routeTTL)))
-	t.observed = nil
+	t.cachedHealth = nil
 	allHadOwners := true
 	for i := range t.partitions {
 		p := &t.partitions[i]
@@ -107,7 +107,7 @@ func (t *Table) recordJoins(last, next *replica.View) {
 func (t *Table) forgetReplica(m replica.Incarnation) {
 	delete(t.joined, m)
 	delete(t.departed, m)
-	delete(t.failing, m)
+	delete(t.failingSince, m)
 	for i := range t.partitions {
 		delete(t.partitions[i].lastReports, m)
 	}

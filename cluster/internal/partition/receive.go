@@ -48,10 +48,10 @@ func (p *partition) receive(m *Message) (answer Message) {
 
 	case copyBuckets:
 		answer.Kind = p.receiveCopy(&m.bucketCopy)
-		p.follow(m.From, m.position.term)
+		p.followSender(m.From, m.position.term)
 	case dropCopy:
 		answer.Kind = p.receiveDrop(m.ancestry)
-		p.follow(m.From, m.position.term)
+		p.followSender(m.From, m.position.term)
 	case sendAgain:
 		p.repeatCopy(m.From)
 	case noRoom:

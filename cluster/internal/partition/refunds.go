@@ -26,28 +26,28 @@ func (t *Table) mustHold(c PendingCharge) bool {
 		return false
 	}
 	owner := t.Owner(c.Digest.Partition())
-	return t.held[owner] != nil || t.healthOf(owner).silence >= shortSilence
+	return t.heldRefunds[owner] != nil || t.healthOf(owner).silence >= shortSilence
 }
 
-func (t *Table) hold(c PendingCharge) {
+func (t *Table) holdRefund(c PendingCharge) {
 	owner := t.Owner(c.Digest.Partition())
-	if t.held[owner] == nil {
-		t.held[owner] = &heldRefunds{until: c.Time.Add(refundHoldPeriod)}
+	if t.heldRefunds[owner] == nil {
+		t.heldRefunds[owner] = &heldRefunds{until: c.Time.Add(refundHoldPeriod)}
 	}
-	t.held[owner].refunds = append(t.held[owner].refunds, c)
+	t.heldRefunds[owner].refunds = append(t.heldRefunds[owner].refunds, c)
 	t.ledgerSize++
 }
 
 // releaseRefunds moves the refunds that have waited long enough into the ledgers.
 func (t *Table) releaseRefunds() {
-	for owner, held := range t.held {
+	for owner, held := range t.heldRefunds {
 		if t.healthOf(owner).isSilent() {
 			held.until = t.now.Add(refundHoldPeriod)
 		}
 		if t.now < held.until {
 			continue
 		}
-		delete(t.held, owner)
+		delete(t.heldRefunds, owner)
 		t.ledgerSize -= len(held.refunds)
 		for _, c := range held.refunds {
 			c.Time = t.now
@@ -63,7 +63,7 @@ func (t *Table) makeRoomFor(c PendingCharge) bool {
 	if c.Refund != nil {
 		return !isFull()
 	}
-	for _, held := range t.held {
+	for _, held := range t.heldRefunds {
 		for isFull() && len(held.refunds) > 0 {
 			t.counts.Dropped.Add(held.refunds[0])
 			held.refunds = held.refunds[1:]

@@ -86,7 +86,7 @@ func (p *partition) offerRetired(c *sibling) {
 // least store.RetiredTTL ago, or else the oldest. The result is 0 if none answers.
 func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
 	t.now = now
-	members := t.observe().receivers
+	members := t.currentHealth().receivers
 	if len(members) == 0 {
 		return 0
 	}

@@ -51,7 +51,7 @@ func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant)
 
 // NeedsSnapshot reports whether the named snapshot has a copy that isn't safe at the owner yet, and
 // that no later snapshot contains.
-func (t *Table) Needs(name string) bool {
+func (t *Table) NeedsSnapshot(name string) bool {
 	for i := range t.partitions {
 		if slices.ContainsFunc(t.partitions[i].siblings, func(s sibling) bool { return s.snapshot == name }) {
 			return true

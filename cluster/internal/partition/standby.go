@@ -17,29 +17,29 @@ import (
 // The whole copy for a new standby waits while that standby's outbox holds too many bytes. The
 // threshold is busyOutboxBytes if the partition still has a working standby, and
 // congestedOutboxBytes otherwise.
-const busyOutbox, congestedOutbox = 64 << 10, 256 << 10
+const busyOutboxBytes, congestedOutboxBytes = 64 << 10, 256 << 10
 
 // standby is the receiver of the copies of an owned partition.
 type standby struct {
-	replica   replica.Incarnation // 0 until a whole copy is on its way
-	since     clock.Instant       // the time since which no replica has a whole copy, or 0
-	isPlanned bool                // the current view names this standby, so it stays while it answers
-	retryAt   clock.Instant       // the earliest time of the next whole copy; see postponeCopies
+	replica      replica.Incarnation // 0 until a whole copy is on its way
+	missingSince clock.Instant       // the time since which no replica has a whole copy, or 0
+	isPlanned    bool                // the current view names this standby, so it stays while it answers
+	retryAt      clock.Instant       // the earliest time of the next whole copy; see postponeCopies
 }
 
 // hasCopyIn reports whether the standby is a member, and has a whole copy.
 func (s standby) hasCopyIn(v *replica.View) bool {
-	return s.since == 0 && slices.Contains(v.Members, s.replica)
+	return s.missingSince == 0 && slices.Contains(v.Members, s.replica)
 }
 
 // PartitionsNeedingStandby returns the owned partitions that may need another standby. Call
 // ChooseStandby for each.
-func (t *Table) LackStandbys(now clock.Instant) (partitions []int) {
+func (t *Table) PartitionsNeedingStandby(now clock.Instant) (partitions []int) {
 	t.now = now
-	health := t.observe().health
+	health := t.currentHealth().health
 	for i := range t.partitions {
 		p := &t.partitions[i]
-		if isSettled := p.standby.isPlanned && health[p.standby.replica].takesCopies(); p.isOwner() && !isSettled {
+		if isSettled := p.standby.isPlanned && health[p.standby.replica].acceptsCopies(); p.isOwner() && !isSettled {
 			partitions = append(partitions, i)
 		}
 	}
@@ -63,8 +63,8 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 		// C has joined, and the ring moves hundreds of standbys from B to C. All those whole copies
 		// at once would crowd out requests, and giving up B early would leave the partition without
 		// a backup. So B keeps getting the changes until it is this partition's turn.
-		wouldWait := t.outboxes[to].isCongested(busyOutbox) || t.hasJoinedWithin(to, t.ConnectTime)
-		if wouldWait && p.isFitStandby(p.standby.replica) {
+		wouldWait := t.outboxes[to].isCongested(busyOutboxBytes) || t.hasJoinedWithin(to, t.ConnectDelay)
+		if wouldWait && p.canBeStandby(p.standby.replica) {
 			return true
 		}
 		p.loseStandby()
@@ -72,7 +72,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	isNew := to != 0 && p.standby.replica == 0
 	// This also waits for a running call to the new standby. That call may carry an older message
 	// about this partition, and copyDelivered would take its end for the arrival of the whole copy.
-	if isNew && t.outboxes[to].isCongested(congestedOutbox) {
+	if isNew && t.outboxes[to].isCongested(congestedOutboxBytes) {
 		return true
 	}
 	p.standby.replica, p.standby.isPlanned = to, isPlanned
@@ -88,7 +88,7 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 
 // mayGetStandby reports whether some member accepts no copies now, but may do so later.
 func (t *Table) mayGetStandby() bool {
-	return slices.ContainsFunc(t.view.Members, func(m replica.Incarnation) bool { return !t.healthOf(m).takesCopies() })
+	return slices.ContainsFunc(t.view.Members, func(m replica.Incarnation) bool { return !t.healthOf(m).acceptsCopies() })
 }
 
 // bestStandby returns the replica that should get the copies, or 0.
@@ -98,15 +98,15 @@ func (p *partition) bestStandby() (_ replica.Incarnation, isPlanned bool) {
 	if isPlanned {
 		wanted = p.view.Standby(p.number)
 	}
-	if isAlone := isPlanned && wanted == 0; isAlone || p.isFitStandby(wanted) {
+	if isAlone := isPlanned && wanted == 0; isAlone || p.canBeStandby(wanted) {
 		return wanted, isPlanned
 	}
 	isElsewhere := func(m replica.Incarnation) bool { return !p.view.InSameZone(m) }
 	return p.pick(prefer(p.substitutes(), isElsewhere)), false
 }
 
-func (p *partition) isFitStandby(m replica.Incarnation) bool {
-	answers := slices.Contains(p.view.Members, m) && p.healthOf(m).takesCopies()
+func (p *partition) canBeStandby(m replica.Incarnation) bool {
+	answers := slices.Contains(p.view.Members, m) && p.healthOf(m).acceptsCopies()
 	stays := slices.Contains(p.view.Staying, m) || len(p.view.Staying) == 0
 	return answers && stays && !p.refusals.hasRefused(m, p.now)
 }
@@ -114,11 +114,11 @@ func (p *partition) isFitStandby(m replica.Incarnation) bool {
 // loseStandby forgets the standby, so that ChooseStandby sends a whole copy later. The copy lag
 // starts at the oldest change in the outbox, which the standby may never have received.
 func (p *partition) loseStandby() {
-	since := p.standby.since
+	since := p.standby.missingSince
 	if box := p.outboxes[p.standby.replica]; box != nil {
 		since = cmp.Or(since, box.sending.since, box.since)
 	}
-	p.standby = standby{since: cmp.Or(since, p.now)}
+	p.standby = standby{missingSince: cmp.Or(since, p.now)}
 }
 
 // postponeCopies gives up a standby that has refused a copy, because there are two owners. The next
@@ -129,7 +129,7 @@ func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	}
 	p.loseStandby()
 	p.standby.retryAt = p.now.Add(transferDelay)
-	p.CopiesDue()
+	p.ScheduleCopies()
 }
 
 // replaceFullStandby gives up a standby that has no room, so that ChooseStandby picks another. If
@@ -140,5 +140,5 @@ func (p *partition) replaceFullStandby(full replica.Incarnation) {
 	}
 	p.refusals.recordRefusal(full, p.now)
 	p.loseStandby()
-	p.CopiesDue()
+	p.ScheduleCopies()
 }

@@ -46,7 +46,7 @@ func (s *Saver) Restore(ctx context.Context) error {
 	}
 	s.loading.superseded = map[snapshotName]bool{}
 	for n := range s.loading.restored {
-		s.loading.superseded[n] = !s.Buckets.Needs(n.String())
+		s.loading.superseded[n] = !s.Buckets.NeedsSnapshot(n.String())
 	}
 	if s.Alone {
 		s.discardSuperseded()
@@ -213,7 +213,7 @@ func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 	for n, files := range s.loading.restored {
 		// Check isOrphan again: the writer may have become a member in the meantime, and this may
 		// be its current snapshot.
-		if isChosen(n) && s.isOrphan(n) && !s.Buckets.Needs(n.String()) {
+		if isChosen(n) && s.isOrphan(n) && !s.Buckets.NeedsSnapshot(n.String()) {
 			s.discard(files...)
 			delete(s.loading.restored, n)
 		}

@@ -80,7 +80,7 @@ type Buckets interface {
 	SaveAgain()
 	Refill(load func() (hasEnded bool))
 	Restore(name string, whole, changes []byte, age time.Duration) error
-	Needs(name string) bool
+	NeedsSnapshot(name string) bool
 	AskOwners()
 	OwnersHaveSaved() bool
 }

@@ -154,7 +154,7 @@ func (c *counter) Restore(name string, copies, _ []byte, age time.Duration) erro
 	return err
 }
 
-func (c *counter) Needs(name string) bool {
+func (c *counter) NeedsSnapshot(name string) bool {
 	c.Lock()
 	defer c.Unlock()
 	return slices.Contains(slices.Collect(maps.Values(c.from)), name)
