@@ -135,7 +135,7 @@ func (n *Node) call(ctx context.Context, to replica.Incarnation, kind uint8, pay
 func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]byte, error) {
 	timeout := n.config.RequestTimeout
 	if kind == slots.CensusKind {
-		timeout *= slots.CensusTimeouts
+		timeout *= slots.CensusTimeoutFactor
 	}
 	return n.call(n.ctx, to, kind, payload, timeout)
 }

@@ -57,7 +57,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 
 // chargeID returns the ID of a degraded charge, or zero if the next owner might not know it.
 func (s settlement) chargeID() (id transport.ID) {
-	if s.now.Sub(s.original.Time) < reports.IDLifetime {
+	if s.now.Sub(s.original.Time) < reports.ChargedIDTTL {
 		id, _ = s.original.ID.(transport.ID)
 	}
 	return id

@@ -53,7 +53,7 @@ func (b *Builder) assign(members []member, load float64) (owners [Partitions]uin
 			err = fmt.Errorf("%w: placing %d: %v", ErrMembers, len(members), r)
 		}
 	}()
-	b.place(members, load)
+	b.updateCircle(members, load)
 	for p := range owners {
 		owner, _ := b.circle.GetPartitionOwner(p).(member)
 		i, found := slices.BinarySearch(members, owner)
@@ -66,7 +66,7 @@ func (b *Builder) assign(members []member, load float64) (owners [Partitions]uin
 }
 
 // updateCircle adds and removes members until the circle holds exactly the given ones.
-func (b *Builder) place(members []member, load float64) {
+func (b *Builder) updateCircle(members []member, load float64) {
 	joined, left := without(members, b.placed), without(b.placed, members)
 	b.placed = members
 	// Each Add and Remove reassigns all partitions, so rebuild the circle if many members changed.

@@ -29,7 +29,7 @@ func without(members, others []member) []member {
 }
 
 // sortedMembers validates the names and returns them as sorted members.
-func sorted(names []string) ([]member, error) {
+func sortedMembers(names []string) ([]member, error) {
 	if n := len(names); n == 0 || n > MaxMembers {
 		return nil, fmt.Errorf("%w: got %d, want 1 to %d", ErrMembers, n, MaxMembers)
 	}

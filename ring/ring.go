@@ -62,7 +62,7 @@ func New(names []string) (*Table, error) { return new(Builder).Build(names, nil)
 // maps names to zones, which affect only the standbys, not the owners or the Hash. If few members
 // changed since the last call, Build takes time roughly linear in the number of members.
 func (b *Builder) Build(names []string, zones map[string]string) (*Table, error) {
-	members, err := sorted(names)
+	members, err := sortedMembers(names)
 	if err != nil {
 		return nil, err
 	}

@@ -67,7 +67,7 @@ func TestNewRefuses(t *testing.T) {
 
 // The library panics when the members together have too little room.
 func TestAssignTurnsPanicIntoError(t *testing.T) {
-	members, err := sorted([]string{"a", "b"})
+	members, err := sortedMembers([]string{"a", "b"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func awkward() [][]string {
 // New sorts, so this looks beneath it: the points themselves must not collide.
 func TestAwkwardNamesHavePointsOfTheirOwn(t *testing.T) {
 	for _, names := range awkward() {
-		members, err := sorted(names)
+		members, err := sortedMembers(names)
 		if err != nil {
 			t.Fatal(err)
 		}

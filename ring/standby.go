@@ -29,7 +29,7 @@ func findStandbys(members []member, zones []zone, owners *[Partitions]uint16) [P
 		sizes[z]++
 	}
 	points := pointsOf(members)
-	starts, loads := startsOf(points), make([]int, len(members))
+	starts, loads := startPoints(points), make([]int, len(members))
 	for failed, size := range sizes {
 		// Dividing and then multiplying rounds identically on all architectures, so replicas agree.
 		room := int(math.Ceil(Partitions / float64(len(members)-size) * maxLoad))
@@ -69,7 +69,7 @@ func pointsOf(members []member) []point {
 }
 
 // startPoints returns, for each partition, the index of the first point clockwise from its hash.
-func startsOf(points []point) []int {
+func startPoints(points []point) []int {
 	starts := make([]int, Partitions)
 	var number [8]byte
 	for p := range starts {

@@ -34,14 +34,14 @@ const (
 
 // matches reports whether the owner would treat r like the request that it denied. The cost must be
 // equal too, because RetryAfter depends on it.
-func (d *denial) isAbout(r *store.Request) bool {
-	return isDecision(r) && d.tokens == needed(r) && d.rule.Encoded == r.Rule.Encoded
+func (d *denial) matches(r *store.Request) bool {
+	return isTakeOrPeek(r) && d.tokens == tokensNeeded(r) && d.rule.Encoded == r.Rule.Encoded
 }
 
 // canAnswer reports whether d may answer r, which arrived at now, without asking the owner.
-func (d *denial) repeats(r *store.Request, now clock.Instant) bool {
+func (d *denial) canAnswer(r *store.Request, now clock.Instant) bool {
 	lasts := max(0, now.Sub(d.asked)) < min(d.verdict.RetryAfter-r.MaxWait, maxAge)
-	return d.validity == fresh && d.isAbout(r) && lasts
+	return d.validity == fresh && d.matches(r) && lasts
 }
 
 // isInvalidatedBy reports whether an admission shows that the key has had tokens since the denial.
@@ -54,8 +54,8 @@ func (d *denial) isInvalidatedBy(r *store.Request, v *store.Verdict, asked clock
 
 // minRetryAfter returns a lower bound on the RetryAfter that the owner would have returned for r at
 // the time of the denial.
-func (d *denial) waitFor(r *store.Request) time.Duration {
-	tokens, wait := needed(r), d.verdict.RetryAfter
+func (d *denial) minRetryAfter(r *store.Request) time.Duration {
+	tokens, wait := tokensNeeded(r), d.verdict.RetryAfter
 	switch {
 	case d.verdict.Reason == store.ByBlock:
 		return wait
@@ -72,14 +72,14 @@ func (d *denial) waitFor(r *store.Request) time.Duration {
 
 func (d *denial) verdictAt(now clock.Instant) store.Verdict {
 	v := d.verdict
-	v.RetryAfter = rest(v.RetryAfter, now.Sub(d.answered))
-	v.ResetAfter = rest(v.ResetAfter, now.Sub(d.answered))
+	v.RetryAfter = timeLeft(v.RetryAfter, now.Sub(d.answered))
+	v.ResetAfter = timeLeft(v.ResetAfter, now.Sub(d.answered))
 	return v
 }
 
 // timeLeft returns d minus passed, but at least 0. The maximum duration means forever, and is
 // returned unchanged.
-func rest(d, passed time.Duration) time.Duration {
+func timeLeft(d, passed time.Duration) time.Duration {
 	if d == math.MaxInt64 {
 		return d
 	}

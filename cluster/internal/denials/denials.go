@@ -26,18 +26,18 @@ const (
 	maxAge = 500 * time.Millisecond
 	// The cache is set-associative: the digest of a key selects its set. A full set evicts the key
 	// with the oldest denial.
-	sets, setSize = 512, 8
+	setCount, setSize = 512, 8
 )
 
 // Cache holds the last denial of each key, for at most 4096 keys. It may forget a denial at any
 // time. The zero Cache is empty and ready for use. All methods are safe for concurrent use. All
 // times must be greater than 0.
-type Cache struct{ sets [sets]set }
+type Cache struct{ sets [setCount]set }
 
 type set struct {
-	mu      sync.Mutex
-	entries []*entry
-	changed clock.Instant // the time of the last ObserveChange
+	mu        sync.Mutex
+	entries   []*entry
+	changedAt clock.Instant // the time of the last ObserveChange
 }
 
 type entry struct {
@@ -45,13 +45,13 @@ type entry struct {
 	denial
 	// sharesDenials is true if identical requests may wait for a probe and share its denial. It is
 	// cleared when requests have waited for a probe that brought no denial.
-	expectsDenials bool
-	probe          *Probe // the probe in flight, or nil
+	sharesDenials bool
+	probe         *Probe // the probe in flight, or nil
 }
 
 // lock locks the set of a key. It returns the set, and the key's entry or nil.
 func (c *Cache) lock(key store.Digest) (*set, *entry) {
-	s := &c.sets[key.Lo%sets]
+	s := &c.sets[key.Lo%setCount]
 	s.mu.Lock()
 	for _, e := range s.entries {
 		if e.key == key {
@@ -74,7 +74,7 @@ func (s *set) add(key store.Digest) *entry {
 }
 
 // lastDenial returns the cached denial of a key, or an invalid denial if there is none.
-func (c *Cache) last(key store.Digest) denial {
+func (c *Cache) lastDenial(key store.Digest) denial {
 	s, e := c.lock(key)
 	defer s.mu.Unlock()
 	if e == nil {
@@ -84,13 +84,13 @@ func (c *Cache) last(key store.Digest) denial {
 }
 
 // Has reports whether the cache holds a denial of the key that no later answer has invalidated.
-func (c *Cache) Has(key store.Digest) bool { return c.last(key).validity != invalid }
+func (c *Cache) Has(key store.Digest) bool { return c.lastDenial(key).validity != invalid }
 
 // Lookup reports whether the owner recently denied an identical request and would still deny it at
 // now. If so, it stores the verdict in v.
 func (c *Cache) Lookup(r *store.Request, now clock.Instant, v *store.Verdict) bool {
-	d := c.last(r.Digest)
-	if !d.repeats(r, now) {
+	d := c.lastDenial(r.Digest)
+	if !d.canAnswer(r, now) {
 		return false
 	}
 	*v = d.verdictAt(now)
@@ -101,12 +101,12 @@ func (c *Cache) Lookup(r *store.Request, now clock.Instant, v *store.Verdict) bo
 // must still be denied. If so, it stores the verdict in v. The result may be wrong after a reset or
 // refund on another replica.
 func (c *Cache) LookupStale(r *store.Request, now clock.Instant, v *store.Verdict) bool {
-	d := c.last(r.Digest)
+	d := c.lastDenial(r.Digest)
 	if d.validity == invalid {
 		return false
 	}
-	d.verdict.RetryAfter = d.waitFor(r)
-	if rest(d.verdict.RetryAfter, now.Sub(d.asked)) == 0 {
+	d.verdict.RetryAfter = d.minRetryAfter(r)
+	if timeLeft(d.verdict.RetryAfter, now.Sub(d.asked)) == 0 {
 		return false
 	}
 	*v = d.verdictAt(now)
@@ -118,7 +118,7 @@ func (c *Cache) LookupStale(r *store.Request, now clock.Instant, v *store.Verdic
 // verdicts. asked is when the request was sent, answered is when the answer arrived, and epoch
 // comes from clock.Timeline.Epoch.
 func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered clock.Instant, epoch int64) {
-	if !isDecision(r) || v.Degraded {
+	if !isTakeOrPeek(r) || v.Degraded {
 		return
 	}
 	s, e := c.lock(r.Digest)
@@ -129,7 +129,7 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 		}
 		return
 	}
-	if asked <= s.changed {
+	if asked <= s.changedAt {
 		// The denial may be outdated: A asks B and then resets the key, but reads B's two answers
 		// in reverse order.
 		return
@@ -137,9 +137,9 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 	if e == nil {
 		e = s.add(r.Digest)
 	}
-	e.denial = denial{r.Rule, needed(r), *v, asked, answered, epoch, stale}
-	e.expectsDenials = isRepeatable(r, v)
-	if e.expectsDenials {
+	e.denial = denial{r.Rule, tokensNeeded(r), *v, asked, answered, epoch, stale}
+	e.sharesDenials = isRepeatable(r, v)
+	if e.sharesDenials {
 		e.validity = fresh
 	}
 	if e.probe != nil {
@@ -152,7 +152,7 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
 	s, e := c.lock(r.Digest)
 	defer s.mu.Unlock()
-	s.changed = max(s.changed, now)
+	s.changedAt = max(s.changedAt, now)
 	switch {
 	case e == nil:
 	case r.GivesBack():
@@ -175,10 +175,10 @@ func isRepeatable(r *store.Request, v *store.Verdict) bool {
 	return isLongestWait && !isCounted
 }
 
-func isDecision(r *store.Request) bool { return r.Op == store.Take || r.Op == store.Peek }
+func isTakeOrPeek(r *store.Request) bool { return r.Op == store.Take || r.Op == store.Peek }
 
 // tokensNeeded returns the fewest tokens that the key must have for r to be allowed.
-func needed(r *store.Request) int64 {
+func tokensNeeded(r *store.Request) int64 {
 	if r.AtMost {
 		return min(r.Tokens, 1)
 	}

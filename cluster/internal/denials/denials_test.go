@@ -77,7 +77,7 @@ func TestWhichRequestsAreDenied(t *testing.T) {
 		{"a request that can wait long enough", func(r *store.Request) { r.MaxWait = time.Second }, false},
 		{"a request that can't", func(r *store.Request) { r.MaxWait = time.Second / 2 }, true},
 		{"another key", func(r *store.Request) { r.Digest.Lo = 7 }, false},
-		{"another key in the same set", func(r *store.Request) { r.Digest.Lo += sets }, false},
+		{"another key in the same set", func(r *store.Request) { r.Digest.Lo += setCount }, false},
 	} {
 		r := request
 		tt.change(&r)
@@ -205,7 +205,7 @@ func TestKeysOfOneSet(t *testing.T) {
 	var c Cache
 	key := func(i int) *store.Request {
 		r := request
-		r.Digest.Lo += uint64(i) * sets
+		r.Digest.Lo += uint64(i) * setCount
 		return &r
 	}
 	for i := range setSize + 1 {
@@ -255,7 +255,7 @@ func BenchmarkRepeat(b *testing.B) {
 	}
 	run("nothing is denied", new(Cache))
 	full := new(Cache)
-	for i := range uint64(sets * setSize) {
+	for i := range uint64(setCount * setSize) {
 		r := request
 		r.Digest.Lo = i
 		full.Observe(&r, &store.Verdict{RetryAfter: time.Second}, 1, 2, 0)

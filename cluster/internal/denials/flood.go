@@ -18,7 +18,7 @@ const (
 	minProbeSize = 4
 	// maxProbeWaits bounds the probes that a request waits for. The first probe's denial may be too
 	// old for the request, but the second probe starts after the request arrived.
-	maxWaits = 2
+	maxProbeWaits = 2
 )
 
 // A Probe is a group of requests that are asking the owner about a denied key. The lock of the
@@ -36,7 +36,7 @@ type Probe struct {
 // the probe or ctx ends. The caller then tries Lookup with the time arrived, asks the owner on a
 // miss, and finally passes Join's result, which may be nil, to Leave.
 func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instant, now func() clock.Instant) *Probe {
-	for range maxWaits {
+	for range maxProbeWaits {
 		p, done := c.tryJoin(r, arrived, now())
 		if done == nil {
 			return p
@@ -66,7 +66,7 @@ func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <
 		return nil, p.done
 	}
 	// The factor of 2 allows for tokens that are refilled while the requests are in flight.
-	if float64(p.size) >= minProbeSize+2*e.refilled(now) {
+	if float64(p.size) >= minProbeSize+2*e.refilledRequests(now) {
 		p.done = make(chan struct{})
 		return nil, p.done
 	}
@@ -78,12 +78,12 @@ func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <
 // identical request.
 func (e *entry) needsProbe(r *store.Request, arrived clock.Instant) bool {
 	wantsTurn := r.MaxWait > 0 // turns are given in the order of arrival
-	return e.expectsDenials && e.isAbout(r) && !wantsTurn && !e.repeats(r, arrived)
+	return e.sharesDenials && e.matches(r) && !wantsTurn && !e.canAnswer(r, arrived)
 }
 
 // refilledRequests estimates how many requests the tokens refilled since the denial would admit.
 // That many may ask concurrently, so that a probe doesn't slow down a key with a high limit.
-func (d *denial) refilled(now clock.Instant) float64 {
+func (d *denial) refilledRequests(now clock.Instant) float64 {
 	v, age := &d.verdict, now.Sub(d.asked)
 	if age < v.RetryAfter {
 		return 0
@@ -115,9 +115,9 @@ func (c *Cache) Leave(p *Probe) {
 	e.probe = nil
 	if hasWaiters && !p.wasDenied {
 		// The key was reset or its owner is silent, so stop making requests wait for probes.
-		e.expectsDenials = false
+		e.sharesDenials = false
 	}
 }
 
 // LastDenied returns when the key was last denied, even if the denial is no longer valid, or 0.
-func (c *Cache) LastDenied(key store.Digest) clock.Instant { return c.last(key).answered }
+func (c *Cache) LastDenied(key store.Digest) clock.Instant { return c.lastDenial(key).answered }

@@ -36,7 +36,7 @@ func (t *Table) Run(ctx context.Context) {
 		for _, id := range t.beginCalls(t.config.Members()) {
 			t.config.Go("sending overrides", func() { t.exchange(ctx, id) })
 		}
-		if pause, ok := t.untilNextEnd(); ok {
+		if pause, ok := t.untilNextExpiry(); ok {
 			idle.WaitAtMost(ctx, t.wake, pause)
 		} else {
 			idle.Wait(ctx, t.wake)
@@ -44,7 +44,7 @@ func (t *Table) Run(ctx context.Context) {
 	}
 }
 
-func (t *Table) untilNextEnd() (pause time.Duration, ok bool) {
+func (t *Table) untilNextExpiry() (pause time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.prune()

@@ -32,10 +32,10 @@ import (
 
 // The bounds of a table.
 const (
-	MaxPerScope = 1000 // overrides in force per scope
-	maxEnded    = 1000 // overrides that have ended
-	endedTTL    = 7 * 24 * time.Hour
-	maxBytes    = 2048 // encoded size of one override
+	MaxPerScope      = 1000 // overrides in force per scope
+	maxEnded         = 1000 // overrides that have ended
+	endedTTL         = 7 * 24 * time.Hour
+	maxOverrideBytes = 2048 // encoded size of one override
 )
 
 // Errors of a Table.
@@ -125,7 +125,7 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 		}
 	}
 	t.entries[o.Id] = added
-	t.changed()
+	t.commitChange()
 	return o.Id, nil
 }
 
@@ -140,7 +140,7 @@ func (t *Table) End(id uint64, by []byte) error {
 	}
 	if e.IsInForce() {
 		t.end(e, by)
-		t.changed()
+		t.commitChange()
 	}
 	return nil
 }
@@ -202,7 +202,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	defer t.mu.Unlock()
 	before := maps.Clone(t.entries)
 	for _, o := range table.Overrides {
-		if size := proto.Size(o); size > maxBytes {
+		if size := proto.Size(o); size > maxOverrideBytes {
 			skipped.Add(fmt.Errorf("an override has %d bytes", size))
 			continue
 		}
@@ -213,7 +213,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	t.prune()
 	isSame := func(a, b Entry) bool { return a.Override == b.Override }
 	if !maps.EqualFunc(before, t.entries, isSame) {
-		t.changed()
+		t.commitChange()
 	}
 	return t.encode(), skipped.Err()
 }
@@ -229,7 +229,7 @@ func endsEarlier(o, known *pb.Override) bool {
 
 // commitChange applies the table locally and schedules sending it to the members. Call it after
 // each change that the members need. t.mu is held.
-func (t *Table) changed() {
+func (t *Table) commitChange() {
 	t.version++
 	t.prune()
 	t.publish()
@@ -263,9 +263,9 @@ func (t *Table) prune() {
 			delete(t.entries, id)
 		}
 	}
-	t.keepLast(maxEnded, func(e Entry) bool { return !e.IsInForce() })
+	t.trimTo(maxEnded, func(e Entry) bool { return !e.IsInForce() })
 	for _, s := range []scope{oneKey, oneRule, allRules} {
-		if dropped := t.keepLast(MaxPerScope, s.holds); dropped > 0 {
+		if dropped := t.trimTo(MaxPerScope, s.holds); dropped > 0 {
 			t.config.Log.Warn("the replicas together have more than 1,000 overrides, so those that end first are dropped", "dropped", dropped)
 		}
 	}
@@ -276,7 +276,7 @@ func (t *Table) prune() {
 
 // trimTo keeps at most n of the entries that satisfy isChosen, dropping those that end first.
 // Expired entries are dropped before all others, because no old table can revive them.
-func (t *Table) keepLast(n int, isChosen func(Entry) bool) (dropped int) {
+func (t *Table) trimTo(n int, isChosen func(Entry) bool) (dropped int) {
 	if t.count(isChosen) <= n {
 		return 0
 	}

@@ -146,7 +146,7 @@ func TestOverridesOfKeysLeaveRoom(t *testing.T) {
 func TestUnreadableOverrideCostsOnlyItself(t *testing.T) {
 	r := newTable()
 	until := r.now.Add(time.Hour).UnixNano()
-	_, err := r.Merge(pb.Append(nil, &pb.Overrides{Overrides: []*pb.Override{{Id: 1, Until: until, Note: make([]byte, maxBytes)}, {Id: 2, Until: until}}}))
+	_, err := r.Merge(pb.Append(nil, &pb.Overrides{Overrides: []*pb.Override{{Id: 1, Until: until, Note: make([]byte, maxOverrideBytes)}, {Id: 2, Until: until}}}))
 	if err == nil || len(r.inForce) != 1 {
 		t.Errorf("Merge(one oversized, one valid) = %v with %v in force, want an error and one in force", err, r.inForce)
 	}

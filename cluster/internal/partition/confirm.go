@@ -42,7 +42,7 @@ func (c *confirmProgress) backOff(now clock.Instant) {
 func (p *partition) needsConfirmation() bool { return p.retention != released || len(p.siblings) > 0 }
 
 func (p *partition) shouldRequestConfirmation() bool {
-	return p.ledger.IsWaiting() || p.needsConfirmation() && p.now >= p.confirmProgress.next
+	return p.ledger.HasUnacknowledged() || p.needsConfirmation() && p.now >= p.confirmProgress.next
 }
 
 // confirmer returns the recipient of this replica's reports and siblings: the owner, or a
@@ -53,7 +53,7 @@ func (p *partition) confirmer() replica.Incarnation {
 	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because
 	// of them, and A never returns, the last copy ends with L. So the copy goes to a substitute
 	// first.
-	hasOnlyReports := p.ledger.IsWaiting() && !p.needsConfirmation()
+	hasOnlyReports := p.ledger.HasUnacknowledged() && !p.needsConfirmation()
 	if !hasWaited || hasOnlyReports {
 		return owner
 	}
@@ -73,7 +73,7 @@ func (p *partition) confirmationRequest(to replica.Incarnation) Message {
 		return m
 	}
 	if p.ledger.Written == p.ledger.Acknowledged { // one report is in flight at a time
-		p.ledger.Write()
+		p.ledger.WriteReport()
 	}
 	m.reports = p.ledger.Reports
 	if p.confirmProgress.lacksSiblings {
@@ -232,7 +232,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 		switch p := &t.partitions[i]; {
 		case !t.view.Leaving, p.hasUnconfirmedBuckets():
 			u.Needed++
-		case p.ledger.IsWaiting():
+		case p.ledger.HasUnacknowledged():
 			u.Unreported++
 		case p.needsConfirmation():
 			u.Unsafe++

@@ -10,7 +10,7 @@ import (
 const (
 	// ChargedIDTTL is how long the ID of a charged request is kept: long enough for a report of the
 	// request to reach a slow owner, and for the owner's next copy to reach the standby.
-	IDLifetime = 4 * time.Second
+	ChargedIDTTL = 4 * time.Second
 	// maxIDs bounds the charges kept per partition. Each takes 40 bytes.
 	maxIDs = 1024
 )
@@ -45,7 +45,7 @@ func (r *ChargedIDs) Add(now clock.Instant, charges ...RequestCharge) {
 
 // Expire drops the charges older than ChargedIDTTL, for which no report is expected any more.
 func (r *ChargedIDs) Expire(now clock.Instant) {
-	first := slices.IndexFunc(r.charges, func(c timedCharge) bool { return now.Sub(c.added) <= IDLifetime })
+	first := slices.IndexFunc(r.charges, func(c timedCharge) bool { return now.Sub(c.added) <= ChargedIDTTL })
 	if first < 0 {
 		*r = ChargedIDs{} // free the array, which may have grown during a flood
 		return

@@ -31,18 +31,18 @@ func NewEntry(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) *
 
 // Add records a charge of a key for the next report.
 func (l *Ledger) Add(rule *limit.Rule, d store.Digest, c RequestCharge, t limit.Time) {
-	l.change(d, func(e *Entry) { e.add(rule, c, t) })
+	l.updateEntry(d, func(e *Entry) { e.add(rule, c, t) })
 }
 
 // AddRefund records a refund of a key for the next report.
 func (l *Ledger) AddRefund(rule *limit.Rule, d store.Digest, r Refund, t limit.Time) {
-	l.change(d, func(e *Entry) {
+	l.updateEntry(d, func(e *Entry) {
 		e.add(rule, RequestCharge{}, t)
 		e.addRefund(r)
 	})
 }
 
-func (l *Ledger) change(d store.Digest, change func(*Entry)) {
+func (l *Ledger) updateEntry(d store.Digest, change func(*Entry)) {
 	if l.Fresh == nil {
 		l.Fresh = map[store.Digest]*Entry{}
 	}
@@ -61,10 +61,10 @@ func (l *Ledger) change(d store.Digest, change func(*Entry)) {
 func (l *Ledger) IsEmpty() bool { return len(l.Fresh) == 0 && len(l.Reports) == 0 }
 
 // HasUnacknowledged reports whether any entry still awaits the owner's acknowledgment.
-func (l *Ledger) IsWaiting() bool { return len(l.Fresh) > 0 || l.Written > l.Acknowledged }
+func (l *Ledger) HasUnacknowledged() bool { return len(l.Fresh) > 0 || l.Written > l.Acknowledged }
 
 // WriteReport moves the fresh entries, if any, into a new numbered report.
-func (l *Ledger) Write() {
+func (l *Ledger) WriteReport() {
 	if len(l.Fresh) == 0 {
 		return
 	}

@@ -67,7 +67,7 @@ func (e *Entry) addRefund(r Refund) {
 	if r.HasReceipt {
 		e.Refunds = append(e.Refunds, r)
 	} else {
-		e.Refused = appendNewest(e.Refused, r)
+		e.Refused = appendBounded(e.Refused, r)
 	}
 }
 

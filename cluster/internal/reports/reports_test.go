@@ -37,13 +37,13 @@ func TestLedger(t *testing.T) {
 	rule := ruleOf(t, limit.Spec{Count: 100, Per: 1e9, Burst: 100})
 	check := func(step string, entries int, unreported int64) {
 		t.Helper()
-		if len(l.Entries()) != entries || l.Size() != entries || l.Unreported() != unreported || l.IsWaiting() != (unreported > 0) {
+		if len(l.Entries()) != entries || l.Size() != entries || l.Unreported() != unreported || l.HasUnacknowledged() != (unreported > 0) {
 			t.Errorf("after %s: ledger = %+v, want %d entries and %d unreported tokens", step, l, entries, unreported)
 		}
 	}
 	for range 2 {
 		l.Add(rule, store.Digest{}, RequestCharge{Tokens: 3}, limit.Time{})
-		l.Write()
+		l.WriteReport()
 	}
 	check("two reports", 2, 6)
 	l.Acknowledge(1)

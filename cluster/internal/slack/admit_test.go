@@ -39,7 +39,7 @@ func TestReportGivesBackOnlyItsTokens(t *testing.T) {
 
 func TestReportForAnOwnerThatIsNoMemberLeaves(t *testing.T) {
 	table := newTable(2, 2, 3)
-	if isDue := table.isDueIn(0); isDue(&Report{}) || !isDue(&Report{opened: table.config.Now().Add(-2 * tick)}) {
+	if isDue := table.dueInTick(0); isDue(&Report{}) || !isDue(&Report{openedAt: table.config.Now().Add(-2 * tick)}) {
 		t.Error("want a report to be due after one round of ticks, and no earlier")
 	}
 }

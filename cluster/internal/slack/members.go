@@ -52,7 +52,7 @@ type warnings struct {
 
 // WarnIfTooSmall logs a warning, once per rule, if the slack is too small to give each replica a
 // token.
-func (t *Table) Check(rule string, slack int64) {
+func (t *Table) WarnIfTooSmall(rule string, slack int64) {
 	replicas := len(t.members.Load().ids)
 	if slack >= int64(replicas) || t.warnings.count.Load() >= maxWarnings {
 		return

@@ -34,12 +34,12 @@ type batches map[replica.Incarnation][]*Report
 func (t *Table) Run(ctx context.Context) {
 	wall := func() time.Duration { return time.Duration(clock.From(ctx).Wall().UnixNano()) }
 	for idle.Wait(ctx, t.wake) {
-		for lastTick := wall() / tick; t.opened.Load() > 0; {
+		for lastTick := wall() / tick; t.openReports.Load() > 0; {
 			due := batches{}
 			t.collectUrgent(due)
 			now := wall()
 			if i := now / tick; i != lastTick {
-				t.collect(due, t.isDueIn(int64(i)))
+				t.collect(due, t.dueInTick(int64(i)))
 				lastTick = i
 			}
 			t.send(due)
@@ -53,7 +53,7 @@ func (t *Table) Run(ctx context.Context) {
 // dueInTick returns a predicate that selects the reports to send in tick i. It also selects reports
 // that missed their tick because the process was paused, the clock was set, or the owner isn't a
 // member.
-func (t *Table) isDueIn(i int64) func(*Report) bool {
+func (t *Table) dueInTick(i int64) func(*Report) bool {
 	ids := t.members.Load().ids
 	var owner replica.Incarnation
 	if len(ids) > 0 {
@@ -61,14 +61,14 @@ func (t *Table) isDueIn(i int64) func(*Report) bool {
 	}
 	overdue := t.config.Now().Add(-time.Duration(len(ids)) * tick)
 	return func(r *Report) bool {
-		return r.opened <= overdue || t.config.Owner(r.digest.Partition()) == owner
+		return r.openedAt <= overdue || t.config.Owner(r.digest.Partition()) == owner
 	}
 }
 
 // markUrgent schedules an open report to be sent at once. It ignores a nil or empty report. The
 // lock of the report's shard is held.
 func (t *Table) markUrgent(r *Report) {
-	if r.size() == 0 || r.state != open || r.isUrgent {
+	if r.tokenCount() == 0 || r.state != open || r.isUrgent {
 		return
 	}
 	r.isUrgent = true
@@ -90,7 +90,7 @@ func (t *Table) collectUrgent(due batches) {
 		d := <-t.urgent
 		s := t.lock(d)
 		if k := s.open[d]; k != nil && k.sent == nil {
-			t.addTo(due, t.markSent(s, k))
+			t.addToBatch(due, t.markSent(s, k))
 		}
 		s.mu.Unlock()
 	}
@@ -103,14 +103,14 @@ func (t *Table) collect(due batches, isDue func(*Report) bool) {
 		s.mu.Lock()
 		for _, k := range s.open {
 			if k.sent == nil && isDue(k.open) {
-				t.addTo(due, t.markSent(s, k))
+				t.addToBatch(due, t.markSent(s, k))
 			}
 		}
 		s.mu.Unlock()
 	}
 }
 
-func (t *Table) addTo(due batches, r *Report) {
+func (t *Table) addToBatch(due batches, r *Report) {
 	owner := t.config.Owner(r.digest.Partition())
 	due[owner] = append(due[owner], r)
 }

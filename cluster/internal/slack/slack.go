@@ -33,11 +33,11 @@ import (
 )
 
 const (
-	shardCount = 64
-	shardKeys  = 1024
+	shardCount      = 64
+	maxKeysPerShard = 1024
 	// MaxKeys bounds the keys that are tight or have unconfirmed tokens. Each takes less than 300
 	// bytes. The requests of further keys go to their owners.
-	MaxKeys = shardCount * shardKeys
+	MaxKeys = shardCount * maxKeysPerShard
 
 	// sweepInterval is the minimum time between two scans of a shard for idle keys.
 	sweepInterval = time.Second
@@ -64,9 +64,9 @@ type Table struct {
 	members atomic.Pointer[members]
 	shards  [shardCount]shard
 
-	opened atomic.Int64      // the number of open reports
-	urgent chan store.Digest // keys whose reports shouldn't wait for their tick
-	wake   idle.Signal       // wakes Run
+	openReports atomic.Int64      // the number of open reports
+	urgent      chan store.Digest // keys whose reports shouldn't wait for their tick
+	wake        idle.Signal       // wakes Run
 
 	unanswered atomic.Int64 // total tokens in reports that the owner didn't answer
 	warnings   warnings
@@ -91,7 +91,7 @@ type key struct {
 	// yet, so the key has no allowance until the owner answers again.
 	awaitsOwner bool
 	// lastRestricted is when the key was last found tight or its owner silent.
-	lastBadNews clock.Instant
+	lastRestricted clock.Instant
 }
 
 // New returns a Table that admits nothing before SetMembers.
@@ -153,7 +153,7 @@ func (k *key) fits(r *store.Request, allowance int64, now clock.Instant) bool {
 	return r.Tokens <= allowance-k.unconfirmed()
 }
 
-func (k *key) unconfirmed() int64 { return k.open.size() + k.sent.size() }
+func (k *key) unconfirmed() int64 { return k.open.tokenCount() + k.sent.tokenCount() }
 
 // isIdle reports whether the key can be forgotten.
 func (k *key) isIdle(now clock.Instant) bool {
@@ -166,7 +166,7 @@ func (s *shard) add(d store.Digest, now clock.Instant) *key {
 	if now >= s.nextSweep {
 		s.sweep(now)
 	}
-	if len(s.keys) >= shardKeys {
+	if len(s.keys) >= maxKeysPerShard {
 		return nil
 	}
 	if s.keys == nil {
@@ -194,7 +194,7 @@ func (t *Table) Observe(r *store.Request, v store.Verdict, asked, now clock.Inst
 	}
 	switch r.Op {
 	case store.Take, store.Peek, store.Settle, store.Reset:
-		t.observe(r.Digest, tightTime(v, r.Rule.Slack), asked, now)
+		t.observe(r.Digest, tightPeriod(v, r.Rule.Slack), asked, now)
 	}
 }
 
@@ -219,7 +219,7 @@ func (t *Table) observe(d store.Digest, tight time.Duration, asked, now clock.In
 
 // tightPeriod returns how long the owner's verdict makes its key tight, or 0. In the verdict for a
 // report, Delay is the remaining time of a block.
-func tightTime(v store.Verdict, slack int64) time.Duration {
+func tightPeriod(v store.Verdict, slack int64) time.Duration {
 	hasPlenty := v.Allowed && v.Remaining >= slack && v.Delay == 0
 	if hasPlenty {
 		return 0
@@ -232,14 +232,14 @@ func tightTime(v store.Verdict, slack int64) time.Duration {
 func (k *key) observe(tight time.Duration, asked, now clock.Instant) {
 	// Answers can arrive out of order. An answer may lift a restriction only if its request was
 	// sent after the restriction was recorded.
-	isNewer := asked > k.lastBadNews
+	isNewer := asked > k.lastRestricted
 	if isNewer {
 		k.awaitsOwner = false
 	}
 	switch {
 	case tight > 0:
 		end := now.Add(min(tight, clock.Never.Sub(now)))
-		k.tightUntil, k.lastBadNews = max(k.tightUntil, end), max(k.lastBadNews, now)
+		k.tightUntil, k.lastRestricted = max(k.tightUntil, end), max(k.lastRestricted, now)
 	case isNewer:
 		k.tightUntil = 0
 	}

@@ -18,7 +18,7 @@ const maxQueue = 10_000
 // Table.mu guards all fields except done.
 type caller struct {
 	wantsSlot bool          // false if the caller only updates the owner's counts
-	asked     clock.Instant // when the caller arrived
+	askedAt   clock.Instant // when the caller arrived
 	limit     func() int64  // returns the current limit; set only for callers in key.queue
 	gone      bool          // the caller no longer waits
 	answered  bool
@@ -32,7 +32,7 @@ func (c *caller) isObsolete(now clock.Instant) bool {
 	if c.wantsSlot {
 		return c.gone
 	}
-	return now.Sub(c.asked) > renewal // the periodic renewals take over from here
+	return now.Sub(c.askedAt) > renewalInterval // the periodic renewals take over from here
 }
 
 // Acquire asks the owner of a key for one of limit slots. Acquire doesn't wait until a slot
@@ -44,11 +44,11 @@ func (c *caller) isObsolete(now clock.Instant) bool {
 // knows that the slot is free, but not longer than Config.Timeout.
 func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (granted bool, remaining int64, release func(), answered bool) {
 	t.mu.Lock()
-	k := t.key(d)
+	k := t.getOrAddKey(d)
 	k.limit = limit
 	c := t.syncUsage(k, true)
 	t.mu.Unlock()
-	if !t.wait(ctx, c) {
+	if !t.awaitAnswer(ctx, c) {
 		return false, 0, func() {}, false
 	}
 	if !c.granted {
@@ -62,19 +62,19 @@ func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (grant
 // the cause of ctx. remaining and release are the same as for Acquire.
 func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (remaining int64, release func(), err error) {
 	t.mu.Lock()
-	k := t.key(d)
+	k := t.getOrAddKey(d)
 	if len(k.queue) >= maxQueue {
 		t.mu.Unlock()
 		return 0, func() {}, bucket.ErrQueueFull
 	}
-	c := &caller{wantsSlot: true, asked: t.Now(), limit: limit, done: make(chan struct{})}
+	c := &caller{wantsSlot: true, askedAt: t.Now(), limit: limit, done: make(chan struct{})}
 	k.queue = append(k.queue, c)
 	t.syncUsage(k, false)
 	t.mu.Unlock()
 	select {
 	case <-c.done:
 	case <-ctx.Done():
-		if t.leave(k, c) {
+		if t.leaveQueue(k, c) {
 			return 0, func() {}, context.Cause(ctx)
 		}
 	}
@@ -82,7 +82,7 @@ func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (r
 }
 
 // leaveQueue removes c from the queue. It returns false if c was already granted a slot.
-func (t *Table) leave(k *key, c *caller) bool {
+func (t *Table) leaveQueue(k *key, c *caller) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.granted {
@@ -102,7 +102,7 @@ func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaini
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	k := t.key(d)
+	k := t.getOrAddKey(d)
 	if k.running >= share {
 		return false, 0, func() {}
 	}
@@ -124,13 +124,13 @@ func (t *Table) releaseOnce(k *key) func() {
 		}
 		c := t.syncUsage(k, false)
 		t.mu.Unlock()
-		t.wait(context.Background(), c)
+		t.awaitAnswer(context.Background(), c)
 	})
 }
 
 // awaitAnswer waits for the owner's answer to c. It returns false if ctx ends or Config.Timeout
 // passes first.
-func (t *Table) wait(ctx context.Context, c *caller) (answered bool) {
+func (t *Table) awaitAnswer(ctx context.Context, c *caller) (answered bool) {
 	select {
 	case <-c.done: // already answered, as when this replica is the owner
 	default:

@@ -18,14 +18,14 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 		answers, err := decodeAnswers(payload)
 		var usages []usage
 		for _, a := range answers {
-			usages = append(usages, t.acceptLater(a)...)
+			usages = append(usages, t.acceptPushedGrants(a)...)
 		}
 		return appendUsages(nil, usages...), err
 	}
 	usages, err := decodeUsages(payload)
 	answers := make([]answer, len(usages))
 	for i, u := range usages {
-		answers[i] = t.answer(from, u, now)
+		answers[i] = t.handleUsage(from, u, now)
 		if !answers[i].Decided {
 			answers[i].Owner = t.Owner(u.Digest.Partition())
 		}
@@ -35,29 +35,29 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 
 // handleUsage records another replica's usage and returns the answer. The answer is undecided if
 // this replica can't grant the partition's slots, or holds a newer usage from the sender.
-func (t *Table) answer(from replica.Incarnation, u usage, now clock.Instant) answer {
+func (t *Table) handleUsage(from replica.Incarnation, u usage, now clock.Instant) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.census.open[u.Digest.Partition()] > 0 {
+	if t.census.pending[u.Digest.Partition()] > 0 {
 		// Keep the sender's usage alive. With a long timeout, the usages collected by a census
 		// would otherwise expire before the census ends.
-		t.key(u.Digest).renew(from, now)
+		t.getOrAddKey(u.Digest).extendUsage(from, now)
 	}
-	if !t.decides(u.Digest.Partition()) {
+	if !t.canGrant(u.Digest.Partition()) {
 		return answer{}
 	}
 	u = u.receivedAt(now)
 	// Extend the TTL if either replica is starved: the next renewal will be late, and the requests
 	// keep running meanwhile.
-	asked := min(u.Expire.Sub(now), lifetime+lag.MaxTimeout)
-	u.Replica, u.Granted, u.Expire = from, 0, now.Add(max(asked, lifetime)+t.Lag.Grace())
-	return t.decide(t.key(u.Digest), u, now)
+	asked := min(u.Expire.Sub(now), usageTTL+lag.MaxTimeout)
+	u.Replica, u.Granted, u.Expire = from, 0, now.Add(max(asked, usageTTL)+t.Lag.Grace())
+	return t.decide(t.getOrAddKey(u.Digest), u, now)
 }
 
 // extendUsage restarts the TTL of a replica's usage, if there is one.
-func (k *key) renew(id replica.Incarnation, now clock.Instant) {
+func (k *key) extendUsage(id replica.Incarnation, now clock.Instant) {
 	if i := k.indexOf(id); i >= 0 {
-		k.usages[i].Expire = now.Add(lifetime)
+		k.usages[i].Expire = now.Add(usageTTL)
 	}
 }
 
@@ -70,7 +70,7 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 	if !k.recordUsage(u) {
 		return answer{}
 	}
-	t.grant(k, u.Replica, now)
+	t.grantToWaiters(k, u.Replica, now)
 	granted := max(0, min(u.Wanted, k.answerTo(u.Replica, now).Free))
 	i := k.indexOf(u.Replica)
 	k.usages[i].Running += granted
@@ -80,10 +80,10 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 
 // grantToWaiters grants free slots to the queued callers of all replicas, in order of arrival.
 // asker is the replica whose usage is being answered, or 0. t.mu is held.
-func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
+func (t *Table) grantToWaiters(k *key, asker replica.Incarnation, now clock.Instant) {
 	for {
-		if asks != t.Self {
-			k.recordUsage(t.usage(k, now))
+		if asker != t.Self {
+			k.recordUsage(t.newUsage(k, now))
 		}
 		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now })
 		u := k.firstInLine()
@@ -98,9 +98,9 @@ func (t *Table) grant(k *key, asks replica.Incarnation, now clock.Instant) {
 		u.Granted += granted
 		u.Waiting -= granted
 		switch id := u.Replica; id {
-		case asks: // the answer to the asker's usage will carry the slots
+		case asker: // the answer to the asker's usage will carry the slots
 		case t.Self:
-			t.accept(k, k.answerTo(t.Self, now), nil, now)
+			t.acceptGrants(k, k.answerTo(t.Self, now), nil, now)
 		default:
 			t.Go("slots", func() { t.pushGrants(k, id) })
 		}
@@ -156,7 +156,7 @@ func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 		if len(next) == 0 {
 			return
 		}
-		a = t.answer(to, next[0], t.Now())
+		a = t.handleUsage(to, next[0], t.Now())
 	}
 }
 
@@ -166,7 +166,7 @@ func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 // grant the slot again.
 func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	began := t.Now()
-	for t.Now().Sub(began) < renewal && !t.hasStopped() {
+	for t.Now().Sub(began) < renewalInterval && !t.hasStopped() {
 		payload, err := t.Call(to, AnswerKind, appendAnswers(nil, a))
 		if err == nil {
 			next, _ := decodeUsages(payload)
@@ -203,13 +203,13 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, k := range t.keys[partition] {
-		k.recordUsage(t.usage(k, now))
+		k.recordUsage(t.newUsage(k, now))
 		for _, u := range k.usages {
 			b = appendUsages(b, u.sentAt(now))
 		}
 	}
-	if t.census.open[partition] > 0 {
-		b = appendUncounted(b, t.census.at)
+	if t.census.pending[partition] > 0 {
+		b = appendUncounted(b, t.census.replicas)
 	}
 	return b
 }
@@ -227,12 +227,12 @@ func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 // mergeUsages records the usages encoded in b, which may span several partitions. It returns the
 // replicas whose usages may be missing because the sender's census was unfinished.
 func (t *Table) mergeUsages(b []byte, now clock.Instant) (uncounted []replica.Incarnation, _ error) {
-	list, uncounted, err := readableUsages(b)
+	list, uncounted, err := decodeReadableUsages(b)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range list {
 		if u.Replica != t.Self {
-			t.key(u.Digest).recordUsage(u.receivedAt(now))
+			t.getOrAddKey(u.Digest).recordUsage(u.receivedAt(now))
 		}
 	}
 	return uncounted, err

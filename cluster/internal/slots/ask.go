@@ -18,8 +18,8 @@ func (t *Table) retryBackoff(firstTry clock.Instant) time.Duration {
 // receives the answer. If wantsSlot is true, the call also asks for a slot without queueing.
 // t.mu is held.
 func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
-	c := &caller{wantsSlot: wantsSlot, asked: t.Now(), done: make(chan struct{})}
-	k.callers = append(k.callers, c)
+	c := &caller{wantsSlot: wantsSlot, askedAt: t.Now(), done: make(chan struct{})}
+	k.pendingCallers = append(k.pendingCallers, c)
 	t.ask(k)
 	return c
 }
@@ -27,12 +27,12 @@ func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
 // ask sends the key's usage to its owner on behalf of all pending callers. It does nothing while a
 // call is in flight; endCall then starts the next one. t.mu is held.
 func (t *Table) ask(k *key) {
-	if k.isAsking() {
+	if k.hasCallInFlight() {
 		return
 	}
 	p, now := k.digest.Partition(), t.Now()
-	t.prepare(k, now)
-	if t.decides(p) {
+	t.prepareCall(k, now)
+	if t.canGrant(p) {
 		t.endCall(k, t.decide(k, k.inFlight, now))
 		return
 	}
@@ -41,14 +41,14 @@ func (t *Table) ask(k *key) {
 
 // prepareCall builds the usage for the next call about a key, and marks it and the pending callers
 // as in flight. t.mu is held.
-func (t *Table) prepare(k *key, now clock.Instant) {
-	k.asking = slices.DeleteFunc(k.callers, func(c *caller) bool { return c.isObsolete(now) })
-	k.callers = nil
-	u := t.usage(k, now)
-	for _, c := range k.asking {
+func (t *Table) prepareCall(k *key, now clock.Instant) {
+	k.inFlightCallers = slices.DeleteFunc(k.pendingCallers, func(c *caller) bool { return c.isObsolete(now) })
+	k.pendingCallers = nil
+	u := t.newUsage(k, now)
+	for _, c := range k.inFlightCallers {
 		if c.wantsSlot {
 			u.Wanted++
-			k.expire = u.Expire
+			k.countedUntil = u.Expire
 		}
 	}
 	k.inFlight = u
@@ -56,17 +56,17 @@ func (t *Table) prepare(k *key, now clock.Instant) {
 
 // newUsage returns this replica's current usage of a key under a new sequence number, which
 // invalidates all answers to earlier usages. t.mu is held.
-func (t *Table) usage(k *key, now clock.Instant) usage {
-	t.number++
-	k.number, k.granted = t.number, 0
-	u := usage{Digest: k.digest, Replica: t.Self, Number: t.number, Running: k.running, Expire: now.Add(lifetime + t.Lag.Grace())}
+func (t *Table) newUsage(k *key, now clock.Instant) usage {
+	t.lastUsageNumber++
+	k.usageNumber, k.acceptedSlots = t.lastUsageNumber, 0
+	u := usage{Digest: k.digest, Replica: t.Self, Number: t.lastUsageNumber, Running: k.running, Expire: now.Add(usageTTL + t.Lag.Grace())}
 	if len(k.queue) > 0 {
 		first := k.queue[0]
-		k.limit, u.Waiting, u.Since = first.limit(), int64(len(k.queue)), first.asked
+		k.limit, u.Waiting, u.Since = first.limit(), int64(len(k.queue)), first.askedAt
 	}
 	u.Limit = k.limit
 	if u.Running+u.Waiting > 0 {
-		k.expire = u.Expire
+		k.countedUntil = u.Expire
 	}
 	return u
 }
@@ -96,29 +96,29 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 // endCall applies the answer to the key's call in flight. If the answer is undecided or outdated,
 // the callers retry after a backoff. t.mu is held.
 func (t *Table) endCall(k *key, a answer) {
-	asked, callers := k.inFlight, k.asking
-	k.inFlight, k.asking = usage{}, nil
+	asked, callers := k.inFlight, k.inFlightCallers
+	k.inFlight, k.inFlightCallers = usage{}, nil
 	// Discard the answer if we have issued a newer usage. A new owner may rely on the newer usage,
 	// which doesn't include the slots granted by this answer.
-	isVoid := k.number != asked.Number
+	isVoid := k.usageNumber != asked.Number
 	if !a.Decided || isVoid {
-		k.callers = append(callers, k.callers...)
-		if len(k.callers) > 0 {
-			pause := t.retryBackoff(k.callers[0].asked)
+		k.pendingCallers = append(callers, k.pendingCallers...)
+		if len(k.pendingCallers) > 0 {
+			pause := t.retryBackoff(k.pendingCallers[0].askedAt)
 			t.Go("slots", func() { t.askLater(k, pause) })
 		}
 		return
 	}
 	if asked.Running+asked.Waiting+a.Granted == 0 {
-		k.expire = 0 // the owner knows that nothing runs or waits here
+		k.countedUntil = 0 // the owner knows that nothing runs or waits here
 	}
-	left := t.accept(k, a, callers, t.Now())
+	left := t.acceptGrants(k, a, callers, t.Now())
 	for _, c := range callers {
 		c.answered, c.remaining = true, a.Free
 		close(c.done)
 	}
 	// Slots are left over if a caller stopped waiting. The next call returns them to the owner.
-	if left > 0 || len(k.callers) > 0 {
+	if left > 0 || len(k.pendingCallers) > 0 {
 		t.ask(k)
 	}
 }
@@ -127,31 +127,31 @@ func (t *Table) askLater(k *key, pause time.Duration) {
 	time.Sleep(pause)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(k.callers) > 0 {
+	if len(k.pendingCallers) > 0 {
 		t.ask(k)
 	}
 }
 
 // acceptGrants hands the slots granted by a to the queue first, and then to callers. It returns the
 // number of slots left unused. t.mu is held.
-func (t *Table) accept(k *key, a answer, callers []*caller, now clock.Instant) (left int64) {
-	left = a.Granted - k.granted // a second answer to a usage includes the slots of the first
-	k.granted = max(k.granted, a.Granted)
+func (t *Table) acceptGrants(k *key, a answer, callers []*caller, now clock.Instant) (left int64) {
+	left = a.Granted - k.acceptedSlots // a second answer to a usage includes the slots of the first
+	k.acceptedSlots = max(k.acceptedSlots, a.Granted)
 	// Callers that arrived after this time must wait behind a caller of another replica.
 	lastInTurn := now.Add(a.Before)
 
-	for left > 0 && len(k.queue) > 0 && k.queue[0].asked <= lastInTurn {
+	for left > 0 && len(k.queue) > 0 && k.queue[0].askedAt <= lastInTurn {
 		first := k.queue[0]
 		k.queue = slices.Delete(k.queue, 0, 1)
-		k.start(first)
+		k.assignSlot(first)
 		first.remaining = a.Free
 		close(first.done)
 		left--
 	}
 	for _, c := range callers {
 		isWaiting := c.wantsSlot && !c.gone
-		if left > 0 && isWaiting && c.asked <= lastInTurn {
-			k.start(c)
+		if left > 0 && isWaiting && c.askedAt <= lastInTurn {
+			k.assignSlot(c)
 			left--
 		}
 	}
@@ -159,14 +159,14 @@ func (t *Table) accept(k *key, a answer, callers []*caller, now clock.Instant) (
 }
 
 // assignSlot gives a slot to c and counts its request as running.
-func (k *key) start(c *caller) {
+func (k *key) assignSlot(c *caller) {
 	c.granted = true
 	k.running++
 }
 
 // acceptPushedGrants accepts slots that the owner sent with pushGrants. It returns this replica's
 // next usage for the reply, or nil if no usage is needed or a separate call carries it.
-func (t *Table) acceptLater(a answer) []usage {
+func (t *Table) acceptPushedGrants(a answer) []usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.keys[a.Digest.Partition()][a.Digest]
@@ -175,8 +175,8 @@ func (t *Table) acceptLater(a answer) []usage {
 	}
 	now := t.Now()
 	unused := a.Granted
-	if k.number == a.Number {
-		unused = t.accept(k, a, nil, now)
+	if k.usageNumber == a.Number {
+		unused = t.acceptGrants(k, a, nil, now)
 	}
 	switch {
 	case unused > 0:
@@ -185,8 +185,8 @@ func (t *Table) acceptLater(a answer) []usage {
 		// answers.
 		t.syncUsage(k, false)
 		return nil
-	case k.isAsking(): // a new usage would invalidate the answer to that call
+	case k.hasCallInFlight(): // a new usage would invalidate the answer to that call
 		return nil
 	}
-	return []usage{t.usage(k, now).sentAt(now)}
+	return []usage{t.newUsage(k, now).sentAt(now)}
 }

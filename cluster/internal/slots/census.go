@@ -21,44 +21,44 @@ import (
 
 // CensusTimeoutFactor is the timeout of a census call, as a multiple of Config.Timeout. The call
 // may have to connect to a slow replica first. A longer silence is treated as a network split.
-const CensusTimeouts = 4
+const CensusTimeoutFactor = 4
 
 // censusBatchDelay is how long a census waits for more partitions to join its batch.
-const gatherDelay = 20 * time.Millisecond
+const censusBatchDelay = 20 * time.Millisecond
 
 // census tracks the censuses that are scheduled or running. Table.mu guards it.
 type census struct {
-	open [ring.Partitions]int // number of unfinished censuses per partition
+	pending [ring.Partitions]int // number of unfinished censuses per partition
 	// The next batch: the partitions to count and the replicas to ask. A takeover involves hundreds
 	// of partitions, which share one call per replica.
 	partitions []uint32
-	at         []replica.Incarnation
+	replicas   []replica.Incarnation
 }
 
 // canGrant reports whether this replica may grant slots in a partition: it is the owner, and no
 // census is pending. t.mu is held.
-func (t *Table) decides(partition int) bool {
-	return t.census.open[partition] == 0 && t.Owned(partition)
+func (t *Table) canGrant(partition int) bool {
+	return t.census.pending[partition] == 0 && t.Owned(partition)
 }
 
 // InCensus reports whether a census of the partition is in progress.
 func (t *Table) InCensus(partition int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.census.open[partition] > 0
+	return t.census.pending[partition] > 0
 }
 
 // StartCensus asks the given replicas for their usages in a partition, in the background. Call it
 // before Config.Owned becomes true.
-func (t *Table) StartCensus(partition int, at []replica.Incarnation) {
+func (t *Table) StartCensus(partition int, replicas []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.census
-	c.open[partition]++
+	c.pending[partition]++
 	if len(c.partitions) > 0 { // take the union, since a former owner may name other replicas
-		at = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.at, at))))
+		replicas = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.replicas, replicas))))
 	}
-	c.partitions, c.at = append(c.partitions, uint32(partition)), at
+	c.partitions, c.replicas = append(c.partitions, uint32(partition)), replicas
 	if len(c.partitions) == 1 {
 		t.Go("slots", t.runCensus)
 	}
@@ -67,33 +67,33 @@ func (t *Table) StartCensus(partition int, at []replica.Incarnation) {
 // runCensus collects the usages for the next batch of partitions. It doesn't wait for earlier
 // batches, because a vanished replica makes each batch run until its timeout.
 func (t *Table) runCensus() {
-	time.Sleep(gatherDelay)
-	partitions, at := t.beginCount()
-	defer t.endCount(partitions)
+	time.Sleep(censusBatchDelay)
+	partitions, replicas := t.takeCensusBatch()
+	defer t.endCensus(partitions)
 	request := pb.Append(nil, &pb.Partitions{Numbers: partitions})
 	var calls sync.WaitGroup
-	for _, id := range at {
-		calls.Go(func() { t.countAt(id, request) })
+	for _, id := range replicas {
+		calls.Go(func() { t.fetchUsages(id, request) })
 	}
 	calls.Wait()
 }
 
-func (t *Table) beginCount() (partitions []uint32, at []replica.Incarnation) {
+func (t *Table) takeCensusBatch() (partitions []uint32, replicas []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	partitions, t.census.partitions = t.census.partitions, nil
-	return partitions, t.census.at
+	return partitions, t.census.replicas
 }
 
-func (t *Table) endCount(partitions []uint32) {
+func (t *Table) endCensus(partitions []uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range partitions {
-		t.census.open[p]--
+		t.census.pending[p]--
 	}
 }
 
-func (t *Table) countAt(id replica.Incarnation, request []byte) {
+func (t *Table) fetchUsages(id replica.Incarnation, request []byte) {
 	if usages, err := t.Call(id, CensusKind, request); err == nil {
 		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal resends unreadable usages
 	}

@@ -88,7 +88,7 @@ func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
 // decodeUsages decodes the usages of a call. It fails if any usage is unreadable, because answers
 // are matched to usages by position.
 func decodeUsages(b []byte) ([]usage, error) {
-	usages, _, err := readableUsages(b)
+	usages, _, err := decodeReadableUsages(b)
 	if err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
@@ -97,7 +97,7 @@ func decodeUsages(b []byte) ([]usage, error) {
 
 // decodeReadableUsages decodes a list of usages. It skips unreadable ones, and reports them in an
 // unreadable.Items error.
-func readableUsages(b []byte) (usages []usage, uncounted []replica.Incarnation, err error) {
+func decodeReadableUsages(b []byte) (usages []usage, uncounted []replica.Incarnation, err error) {
 	var list pb.SlotUsages
 	skipped := pb.ReadList(b, &list)
 	for _, u := range list.Usages {

@@ -19,7 +19,7 @@ func FuzzSlotsMessages(f *testing.F) {
 			Now:   func() clock.Instant { return 1 },
 			Go:    func(string, func()) {},
 		})
-		k := table.key(key1)
+		k := table.getOrAddKey(key1)
 		for range 2 {
 			k.queue = append(k.queue, &caller{wantsSlot: true, limit: fixed(2), done: make(chan struct{})})
 		}

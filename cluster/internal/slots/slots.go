@@ -45,10 +45,10 @@ import (
 )
 
 const (
-	renewal  = time.Second // how often a replica resends its usages
-	lifetime = 3 * renewal // how long the owner keeps a usage that isn't renewed
+	renewalInterval = time.Second         // how often a replica resends its usages
+	usageTTL        = 3 * renewalInterval // how long the owner keeps a usage that isn't renewed
 	// maxUsagesPerCall bounds the number of keys in one call.
-	maxUsages = 1024
+	maxUsagesPerCall = 1024
 )
 
 // Config connects a Table with its replica. All fields but Stopped and Lag are required.
@@ -84,10 +84,10 @@ type Table struct {
 	Config
 	wake idle.Signal // wakes Run when a key is added
 
-	mu     sync.Mutex
-	keys   [ring.Partitions]map[store.Digest]*key
-	number uint64 // sequence number of this replica's latest usage of any key
-	census census
+	mu              sync.Mutex
+	keys            [ring.Partitions]map[store.Digest]*key
+	lastUsageNumber uint64 // sequence number of this replica's latest usage of any key
+	census          census
 }
 
 // key is the state of one key. Table.mu guards all fields.
@@ -98,24 +98,24 @@ type key struct {
 	queue   []*caller // callers that wait for a slot, in the order of their calls
 	usages  []usage   // the latest usage of each replica, kept by the owner
 
-	callers  []*caller     // callers that will share the next call to the owner
-	asking   []*caller     // callers that share the call in flight
-	inFlight usage         // the usage sent in the call in flight, or zero
-	number   uint64        // sequence number of this replica's latest usage of the key
-	granted  int64         // slots already accepted from answers to the latest usage
-	expire   clock.Instant // when the owner stops counting this replica's requests
+	pendingCallers  []*caller     // callers that will share the next call to the owner
+	inFlightCallers []*caller     // callers that share the call in flight
+	inFlight        usage         // the usage sent in the call in flight, or zero
+	usageNumber     uint64        // sequence number of this replica's latest usage of the key
+	acceptedSlots   int64         // slots already accepted from answers to the latest usage
+	countedUntil    clock.Instant // when the owner stops counting this replica's requests
 }
 
 // hasCallInFlight reports whether a call about the key awaits the owner's answer.
-func (k *key) isAsking() bool { return k.inFlight.Number != 0 }
+func (k *key) hasCallInFlight() bool { return k.inFlight.Number != 0 }
 
 // hasPendingCall reports whether a call about the key is in flight or about to start.
-func (k *key) hasCall() bool { return k.isAsking() || len(k.callers) > 0 }
+func (k *key) hasPendingCall() bool { return k.hasCallInFlight() || len(k.pendingCallers) > 0 }
 
 // needsRenewal reports whether the owner needs this replica's usage: requests are running or
 // waiting here, or the owner may still be counting earlier ones.
-func (k *key) concernsOwner(now clock.Instant) bool {
-	return k.running > 0 || len(k.queue) > 0 || k.expire > now
+func (k *key) needsRenewal(now clock.Instant) bool {
+	return k.running > 0 || len(k.queue) > 0 || k.countedUntil > now
 }
 
 // New returns an empty Table.
@@ -142,7 +142,7 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	calls := map[replica.Incarnation][]*key{}
 	next := clock.Never
 	for p := range t.keys {
-		due, again := t.due(p, now)
+		due, again := t.prepareRenewals(p, now)
 		next = min(next, again)
 		if len(due) > 0 {
 			to := t.Owner(p)
@@ -150,7 +150,7 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 		}
 	}
 	for to, keys := range calls {
-		for part := range slices.Chunk(keys, maxUsages) {
+		for part := range slices.Chunk(keys, maxUsagesPerCall) {
 			t.Go("slots", func() { t.sendRenewal(to, part) })
 		}
 	}
@@ -168,7 +168,7 @@ func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
 	moved := map[replica.Incarnation][]*key{}
 	for _, k := range keys {
 		owner := t.Owner(k.digest.Partition())
-		if owner != to && t.prepareAgain(k) {
+		if owner != to && t.prepareResend(k) {
 			moved[owner] = append(moved[owner], k)
 		}
 	}
@@ -179,40 +179,40 @@ func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
 
 // prepareResend prepares a second call about a key that has moved. It returns false if no call is
 // needed.
-func (t *Table) prepareAgain(k *key) bool {
+func (t *Table) prepareResend(k *key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.Now()
-	if k.hasCall() || !k.concernsOwner(now) {
+	if k.hasPendingCall() || !k.needsRenewal(now) {
 		return false
 	}
-	t.prepare(k, now)
+	t.prepareCall(k, now)
 	return true
 }
 
 // prepareRenewals prepares a call for each key of a partition that needs a renewal, and returns
 // those keys and the time at which it must run again. It also deletes unused keys and, on the
 // owner, reassigns the slots of expired usages.
-func (t *Table) due(partition int, now clock.Instant) (due []*key, again clock.Instant) {
+func (t *Table) prepareRenewals(partition int, now clock.Instant) (due []*key, again clock.Instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	owned := t.decides(partition)
+	owned := t.canGrant(partition)
 	again = clock.Never
 	for d, k := range t.keys[partition] {
 		if owned {
-			t.grant(k, 0, now)
+			t.grantToWaiters(k, 0, now)
 		}
 		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now || u.Replica == t.Self })
 		switch {
-		case k.hasCall():
-		case !k.concernsOwner(now) && len(k.usages) == 0:
+		case k.hasPendingCall():
+		case !k.needsRenewal(now) && len(k.usages) == 0:
 			delete(t.keys[partition], d)
 			continue
-		case k.concernsOwner(now) && !owned:
-			t.prepare(k, now)
+		case k.needsRenewal(now) && !owned:
+			t.prepareCall(k, now)
 			due = append(due, k)
 		}
-		again = min(again, now.Add(renewal))
+		again = min(again, now.Add(renewalInterval))
 		if owned {
 			again = min(again, k.nextExpiry())
 		}
@@ -233,7 +233,7 @@ func (k *key) nextExpiry() clock.Instant {
 }
 
 // getOrAddKey returns the state of a key, creating it if necessary. t.mu is held.
-func (t *Table) key(d store.Digest) *key {
+func (t *Table) getOrAddKey(d store.Digest) *key {
 	keys := t.keys[d.Partition()]
 	if keys == nil {
 		keys = map[store.Digest]*key{}

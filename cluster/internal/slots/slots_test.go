@@ -247,7 +247,7 @@ func TestSlotsAfterACrash(t *testing.T) {
 		r.silent.Store(replica.Incarnation(1), true)
 		r.merge(2, r.tables[3].Append(nil, key1Partition, r.now()))
 		r.owner.Store(2)
-		time.Sleep(lifetime)
+		time.Sleep(usageTTL)
 		for i, want := range []bool{true, true, false} {
 			if granted, _ := r.acquire(replica.Incarnation(2+i%2), 6); granted != want {
 				t.Errorf("request %d: Acquire() granted = %t, want %t", i, granted, want)
@@ -272,7 +272,7 @@ func TestSlotsWithoutTheOwner(t *testing.T) {
 			}
 		}
 		r.silent.Clear()
-		time.Sleep(2 * renewal)
+		time.Sleep(2 * renewalInterval)
 		if n := len(r.fill(4)); n != 2 {
 			t.Errorf("%d of 4 slots are free beside the share of 2, want 2", n)
 		}
@@ -330,7 +330,7 @@ func TestReleaseWhileTheOwnerIsSilent(t *testing.T) {
 		}
 		time.Sleep(timeout)
 		r.silent.Clear()
-		time.Sleep(renewal + 2*latency)
+		time.Sleep(renewalInterval + 2*latency)
 		if granted, _ := r.acquire(1, 1); !granted {
 			t.Error("the slot is not free")
 		}
@@ -366,7 +366,7 @@ func TestNothingHappensWhileNothingRuns(t *testing.T) {
 			release()
 		}
 		before := r.calls.Load()
-		time.Sleep(2 * lifetime)
+		time.Sleep(2 * usageTTL)
 		for id, table := range r.tables {
 			if table.renew(r.now()) > 0 {
 				t.Errorf("replica %d still has a key", id)
@@ -431,10 +431,10 @@ func TestRenewalsFollowTheKey(t *testing.T) {
 		runner.Redirect = func(_ int, owner replica.Incarnation) { route.Store(uint64(owner)) }
 		_, release := r.acquire(4, 1)
 		defer release()
-		time.Sleep(renewal / 2)
+		time.Sleep(renewalInterval / 2)
 		for i := range 6 {
 			r.move(replica.Incarnation((i+1)%3 + 1))
-			time.Sleep(renewal)
+			time.Sleep(renewalInterval)
 			if granted, _ := r.acquire(1, 1); granted {
 				r.Fatalf("after %d moves, a second request runs", i+1)
 			}

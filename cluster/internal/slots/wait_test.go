@@ -127,7 +127,7 @@ func TestWaitingWithoutAnOwner(t *testing.T) {
 			t.Errorf("%d calls in 10 s, want at most 100", calls)
 		}
 		r.owner.Store(1)
-		time.Sleep(renewal + 10*latency)
+		time.Sleep(renewalInterval + 10*latency)
 		if !got.Load() {
 			t.Error("the caller has no slot")
 		}
@@ -166,7 +166,7 @@ func TestHigherLimitWakesCallers(t *testing.T) {
 		}
 		for _, n := range []int64{1, 3, 8} {
 			limit.Store(n)
-			time.Sleep(renewal + 10*latency)
+			time.Sleep(renewalInterval + 10*latency)
 			if running.Load() != n {
 				t.Errorf("%d requests run under a limit of %d", running.Load(), n)
 			}
@@ -275,7 +275,7 @@ func (j *jobs) crash(id, next replica.Incarnation) {
 func TestCrashedReplicaDoesNotBlockTheQueue(t *testing.T) {
 	for first := range replica.Incarnation(3) {
 		simulate(t, 3, func(r *replicas) {
-			j := newJobs(r, 2, lifetime)
+			j := newJobs(r, 2, usageTTL)
 			for i := range replica.Incarnation(12) {
 				r.Go(func() { j.run(r.Context(), (first+i/3)%3+1, 10*time.Second) })
 				time.Sleep(100 * time.Millisecond)
@@ -295,7 +295,7 @@ func TestWaitingDuringFaults(t *testing.T) {
 		simulate(t, 5, func(r *replicas) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			r.loss = random.IntN(20)
-			j := newJobs(r, 1+random.IntN(3), lifetime+renewal)
+			j := newJobs(r, 1+random.IntN(3), usageTTL+renewalInterval)
 			for i := range replica.Incarnation(25) {
 				r.Go(func() {
 					for r.Context().Err() == nil {
@@ -334,7 +334,7 @@ func TestGrantIsNotLost(t *testing.T) {
 				r.wait(2, 1)
 				got.Store(true)
 			})
-			time.Sleep(renewal + 10*latency)
+			time.Sleep(renewalInterval + 10*latency)
 			disturb(r)
 			release()
 			time.Sleep(2 * timeout)

@@ -16,10 +16,10 @@ const callTimeout = 10 * time.Second
 // exceeds the normal concurrency; only saves hold much memory. maxDeletes allows for three batches,
 // because at shutdown both Maintain and Finish delete while Maintain's previous batch may still
 // run.
-const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deletesAtOnce + 4
+const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deleteConcurrency + 4
 
 // callStorage runs f, which calls the user's Storage, with callTimeout, and counts failures.
-func call[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject string, f func(context.Context) (T, error)) (T, error) {
+func callStorage[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject string, f func(context.Context) (T, error)) (T, error) {
 	within, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r := usercode.Call(within, calls, subject, f)
@@ -30,7 +30,7 @@ func call[T any](ctx context.Context, s *Saver, calls *usercode.Calls, subject s
 }
 
 // mapParallel calls f concurrently for all items, and returns the results in the same order.
-func each[I, T any](items []I, f func(I) (T, error)) []usercode.Result[T] {
+func mapParallel[I, T any](items []I, f func(I) (T, error)) []usercode.Result[T] {
 	results := make([]usercode.Result[T], len(items))
 	var calls sync.WaitGroup
 	for i, item := range items {

@@ -13,8 +13,8 @@ import (
 const (
 	// A whole snapshot is split into parts of about partBytes, of which saveConcurrency are saved
 	// in parallel. That bounds the memory of a save and the size of a blob.
-	partBytes   = 2 << 20
-	partsAtOnce = 4
+	partBytes       = 2 << 20
+	saveConcurrency = 4
 	// maxChangesBytes bounds a snapshot of changes, which is always a single blob.
 	maxChangesBytes = 4 << 20
 )
@@ -23,7 +23,7 @@ const (
 type series struct {
 	number         int      // sequence number of the whole snapshot
 	parts, changes []string // blob names; changes has at most one
-	credit         int      // bytes of changes left before a whole snapshot is due
+	changeBudget   int      // bytes of changes left before a whole snapshot is due
 }
 
 // saveBuckets saves any unsaved buckets, either as a snapshot of changes or as a whole snapshot.
@@ -47,42 +47,42 @@ func (s *Saver) saveBuckets(ctx context.Context, keys keyring) (err error) {
 // copyChanges returns the buckets changed since the last whole snapshot, or nil if a new whole
 // snapshot is due.
 func (s *Saver) copyChanges() []byte {
-	credit := s.saving.present.credit
-	if credit == 0 {
+	budget := s.saving.current.changeBudget
+	if budget == 0 {
 		return nil
 	}
-	return s.Buckets.CopyChanges(min(credit, maxChangesBytes))
+	return s.Buckets.CopyChanges(min(budget, maxChangesBytes))
 }
 
 func (s *Saver) saveChanges(ctx context.Context, keys keyring, changes []byte) error {
-	present := &s.saving.present
+	current := &s.saving.current
 	name := s.nextName()
-	name.base = present.number
+	name.base = current.number
 	saved, err := s.write(ctx, s.seal(keys, name, changes))
 	if err != nil {
 		return err
 	}
-	s.saving.replace(present.changes...)
-	present.changes = saved
-	present.credit -= len(changes)
+	s.saving.markReplaced(current.changes...)
+	current.changes = saved
+	current.changeBudget -= len(changes)
 	return nil
 }
 
 // saveWhole saves a whole snapshot, which starts a new series. It writes no blob if all partitions
 // are safe on other replicas.
 func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
-	present := &s.saving.present
+	current := &s.saving.current
 	// CopyAll resets the change tracking, so the old series can't be continued even if this save
 	// fails.
-	present.credit = 0
+	current.changeBudget = 0
 	next, err := s.writeParts(ctx, keys)
 	if err != nil {
-		s.saving.replace(next.parts...) // keep the saved parts until the next attempt
+		s.saving.markReplaced(next.parts...) // keep the saved parts until the next attempt
 		return err
 	}
-	s.saving.replace(present.parts...)
-	s.saving.replace(present.changes...)
-	*present = next
+	s.saving.markReplaced(current.parts...)
+	s.saving.markReplaced(current.changes...)
+	*current = next
 	return nil
 }
 
@@ -91,7 +91,7 @@ func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
 func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, first error) {
 	name := s.nextName()
 	next = series{number: name.number}
-	var batch []sealed
+	var batch []sealedBlob
 	flush := func() {
 		saved, err := s.write(ctx, batch...)
 		next.parts = append(next.parts, saved...)
@@ -101,8 +101,8 @@ func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, firs
 	for content := range s.Buckets.CopyAll(partBytes) {
 		batch = append(batch, s.seal(keys, name, content))
 		name.part++
-		next.credit += len(content)
-		if len(batch) == partsAtOnce {
+		next.changeBudget += len(content)
+		if len(batch) == saveConcurrency {
 			flush()
 		}
 	}
@@ -114,8 +114,8 @@ func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, firs
 // changes. Changes are useless without their whole snapshot, and after shutdown nobody would notice
 // its loss.
 func (s *Saver) endSeries() {
-	s.saving.present.credit = 0
-	if len(s.saving.present.changes) > 0 {
+	s.saving.current.changeBudget = 0
+	if len(s.saving.current.changes) > 0 {
 		s.Buckets.SaveAgain()
 	}
 }

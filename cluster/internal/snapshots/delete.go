@@ -17,7 +17,7 @@ import (
 //   - A table of overrides: when it has been merged into one that is saved (save.go).
 
 const (
-	deletesAtOnce = 16
+	deleteConcurrency = 16
 	// deleteAttempts and maxLeftovers bound the work and the memory for a storage that allows no
 	// deletions. The next replica that starts finds the snapshots again.
 	deleteAttempts = 3
@@ -28,7 +28,7 @@ const (
 func (s *Saver) discard(names ...string) {
 	if len(names) > 0 {
 		s.obsolete.add(names...)
-		s.chores.Send()
+		s.wakeMaintain.Send()
 	}
 }
 
@@ -44,7 +44,7 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	defer cancel()
 	left, err := s.delete(ctx, names)
 	for range deleteAttempts - 1 {
-		if len(left) == 0 || !idle.Sleep(ctx, lastPause) {
+		if len(left) == 0 || !idle.Sleep(ctx, retryDelay) {
 			break
 		}
 		left, err = s.delete(ctx, left)
@@ -55,7 +55,7 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	case isStopped(ctx):
 		s.obsolete.add(left...) // deleteAtShutdown will retry them
 	default:
-		s.warnOf(left, err)
+		s.warnUndeleted(left, err)
 		room := maxLeftovers - len(s.leftovers)
 		s.leftovers = append(s.leftovers, left[:min(room, len(left))]...)
 	}
@@ -68,31 +68,31 @@ func (s *Saver) retryLeftovers(ctx context.Context) {
 	s.leftovers = nil
 }
 
-func (s *Saver) warnOf(left []string, err error) {
-	s.warnOfLeftovers.Do(func() {
+func (s *Saver) warnUndeleted(left []string, err error) {
+	s.leftoverWarning.Do(func() {
 		s.Log.Warn("old snapshots can't be deleted; no count is lost, but they take space, and may undo later resets if they are restored much later", "first", left[0], "error", err)
 	})
 }
 
 // deleteAtShutdown makes a final attempt to delete the discarded snapshots. The next replica to
 // start deletes any that remain.
-func (s *Saver) deleteLast(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, lastDeleteTimeout)
+func (s *Saver) deleteAtShutdown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, finalDeleteTimeout)
 	defer cancel()
 	if left, err := s.delete(ctx, s.obsolete.take()); len(left) > 0 {
-		s.warnOf(left, cmp.Or(err, ctx.Err()))
+		s.warnUndeleted(left, cmp.Or(err, ctx.Err()))
 	}
 }
 
 // delete tries once to delete each snapshot. It returns the names that remain, and the first error.
 func (s *Saver) delete(ctx context.Context, names []string) (left []string, first error) {
-	for some := range slices.Chunk(names, deletesAtOnce) {
+	for some := range slices.Chunk(names, deleteConcurrency) {
 		if ctx.Err() != nil {
 			left = append(left, some...)
 			continue
 		}
-		results := each(some, func(name string) (any, error) {
-			return call(ctx, s, &s.deletes, name, func(ctx context.Context) (any, error) { return nil, s.Storage.Delete(ctx, name) })
+		results := mapParallel(some, func(name string) (any, error) {
+			return callStorage(ctx, s, &s.deletes, name, func(ctx context.Context) (any, error) { return nil, s.Storage.Delete(ctx, name) })
 		})
 		for i, r := range results {
 			if r.Err != nil {

@@ -14,7 +14,7 @@ import (
 const (
 	// loadConcurrency is the number of blobs loaded in parallel. An object storage may take 100 ms
 	// for each.
-	loadsAtOnce = 8
+	loadConcurrency = 8
 	// maxAge caps the age of a snapshot, so that time arithmetic doesn't overflow an int64.
 	maxAge = 100 * 365 * 24 * time.Hour
 )
@@ -23,7 +23,7 @@ const (
 type blob struct {
 	name    snapshotName
 	content []byte
-	saved   time.Time
+	savedAt time.Time
 	err     error // the blob is missing or unusable, and no retry would change that
 }
 
@@ -43,7 +43,7 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 				l.unread, first = append(l.unread, n), cmp.Or(first, errs[n])
 				continue
 			}
-			used, failed := s.restore(n, blobs[n])
+			used, failed := s.restoreSeries(n, blobs[n])
 			restored += used
 			maps.Copy(unusable, failed)
 		}
@@ -62,7 +62,7 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 type batch struct{ series, blobs []snapshotName }
 
 // batches groups the unread series into batches.
-func (l *loading) batches() (all []batch) {
+func (l *loadState) batches() (all []batch) {
 	blobs := map[snapshotName][]snapshotName{}
 	for n := range l.listed {
 		blobs[n.series()] = append(blobs[n.series()], n)
@@ -71,7 +71,7 @@ func (l *loading) batches() (all []batch) {
 	for _, n := range l.unread {
 		next.series = append(next.series, n)
 		next.blobs = append(next.blobs, blobs[n]...)
-		if len(next.blobs) >= loadsAtOnce {
+		if len(next.blobs) >= loadConcurrency {
 			all, next = append(all, next), batch{}
 		}
 	}
@@ -81,8 +81,8 @@ func (l *loading) batches() (all []batch) {
 // loadBlobs loads the named blobs. It returns them and any storage errors, both keyed by series.
 func (s *Saver) loadBlobs(ctx context.Context, keys keyring, names []snapshotName) (map[snapshotName][]blob, map[snapshotName]error) {
 	blobs, errs := map[snapshotName][]blob{}, map[snapshotName]error{}
-	for some := range slices.Chunk(names, loadsAtOnce) {
-		results := each(some, func(n snapshotName) (blob, error) { return s.loadBlob(ctx, keys, n) })
+	for some := range slices.Chunk(names, loadConcurrency) {
+		results := mapParallel(some, func(n snapshotName) (blob, error) { return s.loadBlob(ctx, keys, n) })
 		for i, n := range some {
 			if err := results[i].Err; err != nil {
 				errs[n.series()] = fmt.Errorf("loading %s: %w", n, err)
@@ -98,7 +98,7 @@ func (s *Saver) loadBlob(ctx context.Context, keys keyring, n snapshotName) (blo
 	if err := ctx.Err(); err != nil {
 		return blob{}, err
 	}
-	return call(ctx, s, &s.loads, n.String(), func(ctx context.Context) (blob, error) {
+	return callStorage(ctx, s, &s.loads, n.String(), func(ctx context.Context) (blob, error) {
 		data, err := s.Storage.Load(ctx, n.String())
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
 			return blob{name: n, err: err}, nil
@@ -113,7 +113,7 @@ func (s *Saver) loadBlob(ctx context.Context, keys keyring, n snapshotName) (blo
 
 // restoreSeries restores the series n from its blobs. It returns the number of usable blobs, and an
 // error for each unusable one.
-func (s *Saver) restore(n snapshotName, blobs []blob) (usable int, unusable map[snapshotName]error) {
+func (s *Saver) restoreSeries(n snapshotName, blobs []blob) (usable int, unusable map[snapshotName]error) {
 	changes := latestChanges(blobs)
 	unusable = map[snapshotName]error{}
 	var files []string
@@ -161,7 +161,7 @@ func (s *Saver) restoreBlob(b, changes blob) error {
 		return err
 	}
 	// Use the wall clock, since no other clock covers the time when all replicas were down.
-	age := s.Clock.Wall().Sub(cmp.Or(changes.saved, b.saved))
+	age := s.Clock.Wall().Sub(cmp.Or(changes.savedAt, b.savedAt))
 	age = min(max(-maxAge, age), maxAge)
 	return s.Buckets.Restore(b.name.series().String(), b.content, changes.content, age)
 }

@@ -17,7 +17,7 @@ const checkInterval = orphanCheckInterval / 2
 
 // neededBlobs returns the names of the snapshots that a restart needs from this replica.
 func (s *Saver) neededBlobs() []string {
-	return slices.Concat(s.saving.present.parts, s.saving.present.changes, s.saving.overridesBlobs)
+	return slices.Concat(s.saving.current.parts, s.saving.current.changes, s.saving.overridesBlobs)
 }
 
 // checkSaved verifies that the blobs of the last save are still in the storage, at most once per
@@ -36,7 +36,7 @@ func (s *Saver) checkSaved(ctx context.Context) {
 // findMissing lists the storage. If any needed blob is missing, it records the name and triggers an
 // immediate save.
 func (s *Saver) findMissing(ctx context.Context, needed []string) error {
-	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)
+	all, err := callStorage(ctx, s, &s.loads, "list", s.Storage.List)
 	if err != nil {
 		return err
 	}
@@ -44,21 +44,21 @@ func (s *Saver) findMissing(ctx context.Context, needed []string) error {
 	if len(missing) > 0 {
 		s.missing.add(missing...)
 		s.Wake()
-		s.urgent.Send() // the changes have waited for saveInterval already
+		s.saveNow.Send() // the changes have waited for saveInterval already
 	}
 	return nil
 }
 
 // markMissingUnsaved marks the content of missing blobs as unsaved, unless the blobs were replaced
 // since the check.
-func (s *Saver) forgetMissing() {
-	present := &s.saving.present
+func (s *Saver) markMissingUnsaved() {
+	current := &s.saving.current
 	for _, name := range s.missing.take() {
 		switch {
 		case slices.Contains(s.saving.overridesBlobs, name):
 			s.saving.overrides = nil
-		case slices.Contains(present.parts, name), slices.Contains(present.changes, name):
-			present.credit = 0
+		case slices.Contains(current.parts, name), slices.Contains(current.changes, name):
+			current.changeBudget = 0
 			s.Buckets.SaveAgain()
 		}
 	}

@@ -19,7 +19,7 @@ const (
 )
 
 // loadState tracks the snapshots that other processes have written.
-type loading struct {
+type loadState struct {
 	listed   map[snapshotName]bool  // blobs in the last listing; nil at first and after a Reload
 	unusable map[snapshotName]error // listed blobs that no retry would restore, and why
 	// In the fields below, a name identifies a whole series; see snapshotName.series.
@@ -38,7 +38,7 @@ type loading struct {
 // configuration doesn't fit the snapshots.
 func (s *Saver) Restore(ctx context.Context) error {
 	s.load(ctx)
-	if err := s.loading.mismatch(); err != nil {
+	if err := s.loading.checkKeyMismatch(); err != nil {
 		return err
 	}
 	if !s.loading.failing && len(s.loading.listed) == 0 {
@@ -48,7 +48,7 @@ func (s *Saver) Restore(ctx context.Context) error {
 	for n := range s.loading.restored {
 		s.loading.superseded[n] = !s.Buckets.NeedsSnapshot(n.String())
 	}
-	if s.Alone {
+	if s.Standalone {
 		s.discardSuperseded()
 	}
 	return nil
@@ -56,7 +56,7 @@ func (s *Saver) Restore(ctx context.Context) error {
 
 // checkKeyMismatch returns an error if the storage holds buckets sealed with another key, and none
 // sealed with ours.
-func (l *loading) mismatch() (found error) {
+func (l *loadState) checkKeyMismatch() (found error) {
 	if l.failing || len(l.restored) > 0 {
 		return nil
 	}
@@ -92,46 +92,46 @@ func (s *Saver) discardSuperseded() {
 // one.
 func (s *Saver) Reload() {
 	s.mustReload.Store(true)
-	s.chores.Send()
+	s.wakeMaintain.Send()
 }
 
 // Leave asks the owners, in the background, to save the buckets of restored orphans, so that
 // Maintain can delete the orphans when it ends. Left behind, they could undo later resets. Call
 // Leave once the members are known, and before waiting for the handover of the partitions.
 func (s *Saver) Leave() {
-	s.mustAsk.Store(true)
-	s.chores.Send()
+	s.mustAskOwners.Store(true)
+	s.wakeMaintain.Send()
 }
 
 // Maintain loads the snapshots that Restore missed and deletes obsolete ones, until ctx ends.
 func (s *Saver) Maintain(ctx context.Context) {
 	for {
 		s.deleteObsolete(ctx)
-		if !s.awaitChores(ctx) {
+		if !s.awaitMaintenance(ctx) {
 			break
 		}
 		if s.knowsMembers.Load() && s.loading.superseded != nil {
 			s.discardSuperseded()
 		}
-		if s.mustAsk.Swap(false) {
+		if s.mustAskOwners.Swap(false) {
 			s.askAboutOrphans()
 		}
 		if at := s.loading.discardAt; !at.IsZero() && !time.Now().Before(at) {
 			s.discardDelivered(ctx)
 		}
 		s.checkSaved(ctx)
-		s.Buckets.Refill(func() bool { return s.loadLate(ctx) })
+		s.Buckets.Refill(func() bool { return s.loadPending(ctx) })
 	}
 	if s.areOrphansDelivered() {
 		s.discardOrphans(func(n snapshotName) bool { return s.loading.orphans[n] })
 	}
-	s.deleteLast(context.WithoutCancel(ctx))
+	s.deleteAtShutdown(context.WithoutCancel(ctx))
 }
 
 // loadPending loads new snapshots, retries failed loads and carries out a requested Reload. It
 // reports whether the last Reload has ended. A storage or a single snapshot may fail forever, so a
 // Reload also ends after reloadGracePeriod.
-func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
+func (s *Saver) loadPending(ctx context.Context) (hasEnded bool) {
 	l := &s.loading
 	if len(l.unusable) > 0 && time.Since(l.listedAt) >= orphanCheckInterval {
 		s.mustList.Store(true) // an operator may have deleted the unusable blobs
@@ -147,7 +147,7 @@ func (s *Saver) loadLate(ctx context.Context) (hasEnded bool) {
 }
 
 // awaitMaintenance sleeps until Maintain has work to do. It returns false if ctx ends.
-func (s *Saver) awaitChores(ctx context.Context) bool {
+func (s *Saver) awaitMaintenance(ctx context.Context) bool {
 	wait := maxAge // in effect, no timeout
 	switch {
 	case s.loading.failing:
@@ -160,11 +160,11 @@ func (s *Saver) awaitChores(ctx context.Context) bool {
 	if s.unchecked.Load() != nil {
 		wait = min(wait, time.Until(s.checkAt))
 	}
-	return idle.WaitAtMost(ctx, s.chores, wait)
+	return idle.WaitAtMost(ctx, s.wakeMaintain, wait)
 }
 
 // isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.
-func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.self) }
+func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.writer) }
 
 // discardDelivered discards the orphans whose buckets the owners have saved again.
 func (s *Saver) discardDelivered(ctx context.Context) {
@@ -247,7 +247,7 @@ func (s *Saver) list(ctx context.Context) error {
 	if !s.mustList.Swap(false) {
 		return nil
 	}
-	all, err := call(ctx, s, &s.loads, "list", s.Storage.List)
+	all, err := callStorage(ctx, s, &s.loads, "list", s.Storage.List)
 	if err != nil {
 		s.mustList.Store(true)
 		return fmt.Errorf("listing: %w", err)
@@ -255,7 +255,7 @@ func (s *Saver) list(ctx context.Context) error {
 	l, listed := &s.loading, map[snapshotName]bool{}
 	for _, text := range all {
 		n, ok := parseName(text)
-		if !ok || n.self == s.Self {
+		if !ok || n.writer == s.Self {
 			continue
 		}
 		if l.listed[n] {
@@ -268,7 +268,7 @@ func (s *Saver) list(ctx context.Context) error {
 	l.listed, l.listedAt = listed, time.Now()
 	maps.DeleteFunc(l.unusable, func(n snapshotName, _ error) bool { return !listed[n] })
 	slices.SortFunc(l.unread, func(a, b snapshotName) int {
-		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.self, b.self))
+		return cmp.Or(cmp.Compare(b.number, a.number), cmp.Compare(a.writer, b.writer))
 	})
 	l.unread = slices.Compact(l.unread)
 	return nil

@@ -30,10 +30,10 @@ const (
 )
 
 var (
-	errForeign  = errors.New("the file is not a snapshot")
-	errVersion  = errors.New("another version of Shoal saved the snapshot")
-	errDamaged  = errors.New("the snapshot is damaged or renamed")
-	errOtherKey = errors.New("the snapshot was saved with another Cluster, Secret or DigestKey")
+	errNotSnapshot = errors.New("the file is not a snapshot")
+	errVersion     = errors.New("another version of Shoal saved the snapshot")
+	errDamaged     = errors.New("the snapshot is damaged or renamed")
+	errOtherKey    = errors.New("the snapshot was saved with another Cluster, Secret or DigestKey")
 )
 
 // A keyring lists the keys that can open snapshots. The first key also seals new ones.
@@ -69,7 +69,7 @@ func (k keyring) seal(name snapshotName, content []byte, saved time.Time) []byte
 // open decrypts a blob, and returns its content and the time at which it was saved.
 func (k keyring) open(name snapshotName, b []byte) (content []byte, saved time.Time, err error) {
 	if !bytes.HasPrefix(b, []byte(magic)) {
-		return nil, time.Time{}, errForeign
+		return nil, time.Time{}, errNotSnapshot
 	}
 	if !bytes.HasPrefix(b, []byte(header)) {
 		return nil, time.Time{}, errVersion

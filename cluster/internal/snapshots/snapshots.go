@@ -58,9 +58,9 @@ type Config struct {
 	Changed   <-chan struct{} // receives when Buckets.HasUnsaved becomes true
 	// Standalone is true if the replica belongs to no cluster. A second process with the same
 	// storage is then treated like the other side of a split: the Saver merges the buckets of both.
-	Alone bool
-	Clock *clock.Clock
-	Log   *slog.Logger
+	Standalone bool
+	Clock      *clock.Clock
+	Log        *slog.Logger
 }
 
 // Storage stores named blobs. It mirrors cluster.Storage, which documents the methods.
@@ -99,28 +99,28 @@ type Saver struct {
 
 	saves, loads, deletes usercode.Calls
 
-	saving    saving   // used only by Run and Finish
-	loading   loading  // used only by Restore and Maintain
-	leftovers []string // snapshots that couldn't be deleted; used only by Maintain
+	saving    saveState // used only by Run and Finish
+	loading   loadState // used only by Restore and Maintain
+	leftovers []string  // snapshots that couldn't be deleted; used only by Maintain
 
-	wake, chores idle.Signal
-	urgent       idle.Signal // makes Run save at once
-	mustList     atomic.Bool // the storage may have new snapshots
-	mustReload   atomic.Bool // Reload was called, and Maintain hasn't handled it yet
-	isRestored   atomic.Bool // all listed snapshots were loaded and usable
-	mustAsk      atomic.Bool // Leave was called, so Maintain must run askAboutOrphans
-	knowsMembers atomic.Bool // set at the first save, when the replica has had time to join
-	late         nameList    // snapshots whose save was abandoned, but may have succeeded
-	obsolete     nameList    // snapshots to delete
-	merged       nameList    // snapshots of overrides that we merged but haven't saved yet
+	wakeRun, wakeMaintain idle.Signal
+	saveNow               idle.Signal // makes Run save at once
+	mustList              atomic.Bool // the storage may have new snapshots
+	mustReload            atomic.Bool // Reload was called, and Maintain hasn't handled it yet
+	isRestored            atomic.Bool // all listed snapshots were loaded and usable
+	mustAskOwners         atomic.Bool // Leave was called, so Maintain must run askAboutOrphans
+	knowsMembers          atomic.Bool // set at the first save, when the replica has had time to join
+	abandoned             nameList    // snapshots whose save was abandoned, but may have succeeded
+	obsolete              nameList    // snapshots to delete
+	merged                nameList    // snapshots of overrides that we merged but haven't saved yet
 
 	unchecked atomic.Pointer[[]string] // saved blobs that checkSaved has yet to verify
 	checkAt   time.Time                // earliest next check; used only by Maintain
 	missing   nameList                 // saved blobs that have vanished from the storage
 
-	unsavedSince            atomic.Pointer[time.Time] // when saves began to fail, or nil
-	saved, errors, unusable atomic.Int64
-	warnOfLeftovers         sync.Once
+	unsavedSince                 atomic.Pointer[time.Time] // when saves began to fail, or nil
+	savedBytes, errors, unusable atomic.Int64
+	leftoverWarning              sync.Once
 }
 
 // Metrics mirrors cluster.SnapshotMetrics, which documents the fields.
@@ -134,23 +134,23 @@ type Metrics struct {
 func New(c Config) *Saver {
 	s := &Saver{
 		Config:  c,
-		saving:  saving{overrides: c.Overrides.Encode()},
-		loading: loading{restored: map[snapshotName][]string{}, unusable: map[snapshotName]error{}},
+		saving:  saveState{overrides: c.Overrides.Encode()},
+		loading: loadState{restored: map[snapshotName][]string{}, unusable: map[snapshotName]error{}},
 		saves:   usercode.Calls{Max: maxSaves}, loads: usercode.Calls{Max: maxLoads}, deletes: usercode.Calls{Max: maxDeletes},
-		wake:   idle.NewSignal(),
-		chores: idle.NewSignal(),
-		urgent: idle.NewSignal(),
+		wakeRun:      idle.NewSignal(),
+		wakeMaintain: idle.NewSignal(),
+		saveNow:      idle.NewSignal(),
 	}
 	s.mustList.Store(true)
 	return s
 }
 
 // Wake schedules a save. Call it after each change of the overrides.
-func (s *Saver) Wake() { s.wake.Send() }
+func (s *Saver) Wake() { s.wakeRun.Send() }
 
 // Metrics returns the current metrics.
 func (s *Saver) Metrics() Metrics {
-	m := Metrics{SavedBytes: s.saved.Load(), Errors: s.errors.Load(), Unusable: s.unusable.Load()}
+	m := Metrics{SavedBytes: s.savedBytes.Load(), Errors: s.errors.Load(), Unusable: s.unusable.Load()}
 	if since := s.unsavedSince.Load(); since != nil {
 		m.Unsaved = time.Since(*since)
 	}
@@ -162,7 +162,7 @@ func (s *Saver) keyring(ctx context.Context) (keyring, error) {
 	if keys := s.keys.Load(); keys != nil {
 		return *keys, nil
 	}
-	secrets, err := call(ctx, s, &s.loads, "keys", s.Keys)
+	secrets, err := callStorage(ctx, s, &s.loads, "keys", s.Keys)
 	if err != nil {
 		return nil, err
 	}

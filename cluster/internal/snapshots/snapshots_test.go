@@ -319,7 +319,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 			clear(p.texts)
 			p.set(partition, "a")
 			p.Finish()
-			names = append(names, p.saving.present.parts...)
+			names = append(names, p.saving.current.parts...)
 			if partition == ofMember {
 				d.member = p.Self
 			}
@@ -338,7 +338,7 @@ func TestRestoredSnapshotsAreDeleted(t *testing.T) {
 // A Reload reads the snapshots of members once, even if another file can never be read.
 func TestReloadEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locked := snapshotName{self: 1 << 60}.String()
+		locked := snapshotName{writer: 1 << 60}.String()
 		d := &disk{files: map[string][]byte{locked: {0}}, locked: locked}
 		member, p := start(t, d, "k"), start(t, d, "k")
 		d.member = member.Self
@@ -445,7 +445,7 @@ func (hanging) Save(ctx context.Context, _ string, _ []byte) error {
 func TestClockWentBackwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{files: map[string][]byte{}}
-		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{self: 1 << 60, number: 1}
+		keys, name := newKeyring(bytes.Repeat([]byte("k"), 32)), snapshotName{writer: 1 << 60, number: 1}
 		d.files[name.String()] = keys.seal(name, []byte("1 a"), time.Now().Add(time.Hour))
 		if p := start(t, d, "k"); p.texts[1] != "a" || p.age != -time.Hour {
 			t.Errorf("restored %v with age %v, want a with age -1h", p.texts, p.age)
@@ -508,7 +508,7 @@ func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
 			clear(p.from) // delivered
 			p.Unlock()
 			happen(p, d)
-			if left, _ := d.List(t.Context()); !slices.Contains(left, snapshotName{self: writer.Self, number: 1}.String()) {
+			if left, _ := d.List(t.Context()); !slices.Contains(left, snapshotName{writer: writer.Self, number: 1}.String()) {
 				t.Errorf("%s: List() = %q, want it to include the writer's snapshot", name, left)
 			}
 		})
@@ -548,13 +548,13 @@ func TestHungLoadsAreBounded(t *testing.T) {
 		p := start(t, d, "k")
 		p.end()
 		for i := range 100 {
-			d.files[snapshotName{self: 9, number: 1 + i}.String()] = nil
+			d.files[snapshotName{writer: 9, number: 1 + i}.String()] = nil
 		}
 		storage := &stuck{Storage: d, end: make(chan struct{})}
 		defer close(storage.end)
 		p.Storage = storage
 		p.Reload()
-		p.loadLate(t.Context())
+		p.loadPending(t.Context())
 		if calls := storage.calls.Load(); calls != maxLoads {
 			t.Errorf("%d calls of Load hang, want %d", calls, maxLoads)
 		}

@@ -59,7 +59,7 @@ func TestErrorOfAnEarlyBatchCounts(t *testing.T) {
 		large := make([]byte, 1000)
 		rand.Read(large) // so that compression leaves it large
 		p.set(1, string(large))
-		for i := range partsAtOnce {
+		for i := range saveConcurrency {
 			p.set(2+i, "b")
 		}
 		if err := p.save(t.Context()); err == nil {
@@ -105,7 +105,7 @@ func TestReplacedSnapshotStaysForOneSave(t *testing.T) {
 		for i, want := range []int{1, 2, 2} {
 			p.set(1, strings.Repeat("a", i+1))
 			err := p.save(t.Context())
-			p.deleteLast(t.Context())
+			p.deleteAtShutdown(t.Context())
 			if err != nil || len(d.files) != want {
 				t.Errorf("save %d = %v with %d files, want nil with %d", i+1, err, len(d.files), want)
 			}
@@ -147,7 +147,7 @@ func TestIncompleteSnapshotsReplaceNothingAndDontPileUp(t *testing.T) {
 			p.set(1, fmt.Sprint(i))
 			p.set(2, fmt.Sprint(i))
 			err := p.save(t.Context())
-			p.deleteLast(t.Context())
+			p.deleteAtShutdown(t.Context())
 			if (err != nil) != d.cramped || len(d.files) > 3 {
 				t.Fatalf("save %d = %v with %d files, want an error for all but save 0, and at most 3 files", i, err, len(d.files))
 			}
