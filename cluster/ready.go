@@ -44,7 +44,7 @@ func (n *Node) isReplaced(roster *membership.Roster) bool {
 // matches theirs, and the view is stable.
 func (n *Node) hasJoined(roster *membership.Roster) bool {
 	isStable := n.now().Sub(clock.Instant(n.placementChangedAt.Load())) >= minStablePeriod
-	return n.members.HasClusterKey() && isStable && roster.Tried() && !n.members.OneWay() && !n.members.IsRejected()
+	return n.members.HasClusterKey() && isStable && roster.HasDialedAll() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
 // readyPollInterval is how often WaitReady polls. No event marks the end of the joining phase,

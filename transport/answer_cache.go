@@ -36,7 +36,7 @@ const (
 	pageSize       = 64   // cells per page
 	// In an overload, a pair can grow to maxAnswersPerPair cells. All pairs together can add
 	// maxGrowth cells, or 16 MB.
-	maxSize, maxGrowth = 1 << 15, 1 << 18
+	maxAnswersPerPair, maxGrowth = 1 << 15, 1 << 18
 
 	// maxPairs bounds the memory, to 128 MB in the worst case.
 	maxPairs = 1024
@@ -44,14 +44,14 @@ const (
 	// Older answers don't move with their partition, and may be evicted.
 	MaxReportDelay = time.Minute
 	// maxTransferredAnswers bounds the answers that Append adds. Each takes less than 100 bytes.
-	maxAppend = 10_000
+	maxTransferredAnswers = 10_000
 )
 
 // pairAnswers is a ring buffer of the latest answers for one pair. The answer to a request is
 // stored at index ID.Counter % size().
 type pairAnswers struct {
-	used   clock.Instant // guarded by AnswerCache.mu
-	growth atomic.Int64  // cells added by grow
+	lastUsed clock.Instant // guarded by AnswerCache.mu
+	growth   atomic.Int64  // cells added by grow
 
 	mu    sync.Mutex
 	pages []*[pageSize]cachedAnswer // each page is allocated on first use
@@ -85,7 +85,7 @@ func (a *AnswerCache) answersOf(p pair, now clock.Instant) *pairAnswers {
 		pa = &pairAnswers{pages: make([]*[pageSize]cachedAnswer, answersPerPair/pageSize)}
 		a.pairs[p] = pa
 	}
-	pa.used = max(pa.used, now)
+	pa.lastUsed = max(pa.lastUsed, now)
 	return pa
 }
 
@@ -98,10 +98,10 @@ func (a *AnswerCache) evict(now clock.Instant) {
 	var oldest pair
 	used := clock.Never
 	for p, pa := range a.pairs {
-		if now.Sub(pa.used) > MaxReportDelay {
+		if now.Sub(pa.lastUsed) > MaxReportDelay {
 			a.drop(p)
-		} else if pa.used < used {
-			oldest, used = p, pa.used
+		} else if pa.lastUsed < used {
+			oldest, used = p, pa.lastUsed
 		}
 	}
 	if len(a.pairs) >= maxPairs {
@@ -131,7 +131,7 @@ func (a *AnswerCache) grow(pa *pairAnswers, counter uint64, timeLeft time.Durati
 	evicted, size := pa.cell(counter), int64(pa.size())
 	isDuplicate := evicted.counter%pa.size() != counter%pa.size()
 	isNeeded := !isDuplicate && evicted.tokens != 0 && now.Sub(evicted.decided) < timeoutsUntilReport*timeLeft
-	fits := size < maxSize && a.growth.Load()+size <= maxGrowth
+	fits := size < maxAnswersPerPair && a.growth.Load()+size <= maxGrowth
 	if !isNeeded || !fits {
 		return
 	}
@@ -296,8 +296,8 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 	a.mu.Unlock()
 	var list pb.CachedAnswers
 	for p, pa := range pairs {
-		for _, cached := range pa.about(partition, now) {
-			if len(list.Answers) == maxAppend {
+		for _, cached := range pa.forPartition(partition, now) {
+			if len(list.Answers) == maxTransferredAnswers {
 				break
 			}
 			list.Answers = append(list.Answers, &pb.CachedAnswer{
@@ -310,7 +310,7 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 }
 
 // forPartition returns a partition's answers for which a report may still come.
-func (pa *pairAnswers) about(partition int, now clock.Instant) (answers []cachedAnswer) {
+func (pa *pairAnswers) forPartition(partition int, now clock.Instant) (answers []cachedAnswer) {
 	pa.mu.Lock()
 	defer pa.mu.Unlock()
 	for number, page := range pa.pages {

@@ -87,8 +87,8 @@ func TestTransferOfAnswersIsBounded(t *testing.T) {
 		}
 	}
 	prefix := []byte("prefix")
-	if b := a.Append(prefix, 7, 0); len(b) > len(prefix)+1<<20 || len(b) < 60*maxAppend {
-		t.Errorf("Append() = %d bytes, want %d to %d", len(b), 60*maxAppend, len(prefix)+1<<20)
+	if b := a.Append(prefix, 7, 0); len(b) > len(prefix)+1<<20 || len(b) < 60*maxTransferredAnswers {
+		t.Errorf("Append() = %d bytes, want %d to %d", len(b), 60*maxTransferredAnswers, len(prefix)+1<<20)
 	}
 }
 

@@ -17,23 +17,23 @@ import (
 )
 
 // maxCallBytes is the largest payload of a call, and of the answer to a call, in bytes.
-const maxCall = 64 << 20
+const maxCallBytes = 64 << 20
 
 var errTooBig = errors.New("transport: call too big")
 
 const (
 	callHeader   = 3 // version, kind of the frame, kind of the call
-	maxCallFrame = envelopeBytes + callHeader + maxCall
+	maxCallFrame = envelopeBytes + callHeader + maxCallBytes
 
 	// An unused connection for calls closes after callsIdleTimeout. A connection opens within
 	// callsDialTimeout, but a call may wait less.
-	callsIdle        = time.Minute
+	callsIdleTimeout = time.Minute
 	callsDialTimeout = 3 * time.Second
 	// A connection on which no call was answered for callsSilenceTimeout is reopened.
-	callsSilence = 5 * time.Second
+	callsSilenceTimeout = 5 * time.Second
 	// An unused stream closes after callStreamIdleTimeout. Only then does the connection's idle
 	// timeout start.
-	callStreamIdle = 10 * time.Second
+	callStreamIdleTimeout = 10 * time.Second
 )
 
 func callFrame(version, frameKind, kind uint8, payload []byte) *message {
@@ -60,8 +60,8 @@ func readCall(b []byte, frameKind uint8) (version, kind uint8, payload []byte, e
 // error wraps ErrClosed, ErrUnavailable, ErrDeadline or the error of ctx, or has the text of the
 // Handler's error. After an error, the Handler may or may not have handled the call.
 func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
-	if len(payload) > maxCall {
-		return nil, fmt.Errorf("%w: %d bytes of at most %d", errTooBig, len(payload), maxCall)
+	if len(payload) > maxCallBytes {
+		return nil, fmt.Errorf("%w: %d bytes of at most %d", errTooBig, len(payload), maxCallBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, p.callError(ctx, err)
@@ -77,7 +77,7 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	isOpen := stop()
 	wasSent := s.ClientStream != nil
 	if wasSent && !isOpen {
-		conn.recordSilence(began, p.config.Now(), callsSilence+2*p.Grace())
+		conn.recordSilence(began, p.config.Now(), callsSilenceTimeout+2*p.Grace())
 	} else {
 		conn.silentSince.Store(0)
 	}
@@ -123,7 +123,7 @@ type callStream struct {
 
 // takeCallStream returns the stream of the last call, or a new stream.
 func (p *Peer) takeCallStream() *callStream {
-	if spare := p.spare.Swap(nil); spare != nil {
+	if spare := p.spareStream.Swap(nil); spare != nil {
 		isOpen := spare.idle.Stop() // false if the timer has closed the stream
 		if isOpen {
 			return spare
@@ -136,8 +136,8 @@ func (p *Peer) takeCallStream() *callStream {
 
 // keepCallStream saves s for the next call, and closes any stream saved earlier.
 func (p *Peer) keepCallStream(s *callStream) {
-	s.idle = time.AfterFunc(callStreamIdle, s.close)
-	if other := p.spare.Swap(s); other != nil {
+	s.idle = time.AfterFunc(callStreamIdleTimeout, s.close)
+	if other := p.spareStream.Swap(s); other != nil {
 		other.idle.Stop()
 		other.close()
 	}
@@ -176,7 +176,7 @@ func (p *Peer) callsConn() (*connection, error) {
 	case p.refusal == ErrClosed:
 		return nil, ErrClosed
 	case p.calls == nil:
-		idle := callsIdle
+		idle := callsIdleTimeout
 		if p.config.IsDistant {
 			idle = 0
 		}
@@ -209,7 +209,7 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 }
 
 // serveCalls answers the calls of one stream. The first error ends the stream.
-func (s *Server) call(stream grpc.ServerStream, from uint64) (err error) {
+func (s *Server) serveCalls(stream grpc.ServerStream, from uint64) (err error) {
 	for err == nil {
 		err = s.answerCall(stream, from)
 	}
@@ -227,7 +227,7 @@ func (s *Server) answerCall(stream grpc.ServerStream, from uint64) error {
 		return status.Error(codes.Unknown, err.Error())
 	}
 	answer, err := s.handler.Call(stream.Context(), from, kind, payload)
-	if err == nil && len(answer) > maxCall {
+	if err == nil && len(answer) > maxCallBytes {
 		err = fmt.Errorf("%w: an answer of %d bytes", errTooBig, len(answer))
 	}
 	if err != nil {

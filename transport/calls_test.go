@@ -28,17 +28,17 @@ func TestCall(t *testing.T) {
 			}
 			return append(payload, kind), nil
 		})
-		for i, size := range []int{0, 1, 1000, 100_000, maxCall - 1} {
+		for i, size := range []int{0, 1, 1000, 100_000, maxCallBytes - 1} {
 			payload := bytes.Repeat([]byte{byte(i), 0xee}, size)[:size]
 			got, err := peer.Call(s.Context(), uint8(i), payload)
 			if want := append(payload, byte(i)); err != nil || !bytes.Equal(got, want) {
 				t.Errorf("Call(%d bytes) = %d bytes, %v; want the payload followed by the kind", size, len(got), err)
 			}
 		}
-		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCall+1)); !errors.Is(err, errTooBig) {
+		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCallBytes+1)); !errors.Is(err, errTooBig) {
 			t.Errorf("Call(oversized payload) = %v, want errTooBig", err)
 		}
-		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCall)); err == nil || !strings.Contains(err.Error(), "too big") {
+		if _, err := peer.Call(s.Context(), 1, make([]byte, maxCallBytes)); err == nil || !strings.Contains(err.Error(), "too big") {
 			t.Errorf("an answer that is too big: %v", err)
 		}
 		if n := s.dials.Load(); n != 2 {
@@ -67,7 +67,7 @@ func TestCallsShareAStream(t *testing.T) {
 		if call() != first {
 			t.Error("the second call has opened a stream")
 		}
-		time.Sleep(callStreamIdle + time.Second)
+		time.Sleep(callStreamIdleTimeout + time.Second)
 		if first.Err() == nil {
 			t.Error("an unused stream stays open")
 		}
@@ -139,7 +139,7 @@ func TestRequestsDontWaitForCalls(t *testing.T) {
 			return payload, nil
 		})
 		s.ask(peer, 0, time.Second)
-		payload := make([]byte, maxCall/16)
+		payload := make([]byte, maxCallBytes/16)
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {

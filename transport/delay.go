@@ -25,9 +25,9 @@ const driftRatio = 5000
 // Windows are measured on the sender's clock, so frames that were held up for long are still
 // compared with those before them. The first frame of a stream always counts as undelayed.
 type delayMeter struct {
-	fastest, before time.Duration // smallest arrival minus departure in this window and the previous one
-	start           clock.Instant // start of this window, on the sender's clock
-	started         bool
+	fastest, prevFastest time.Duration // smallest arrival minus departure in this window and the previous one
+	start                clock.Instant // start of this window, on the sender's clock
+	started              bool
 }
 
 // measure returns the delay of a frame that was sent at the time sent, on the sender's clock,
@@ -36,15 +36,15 @@ func (d *delayMeter) measure(sent, now clock.Instant) time.Duration {
 	took, age := now.Sub(sent), sent.Sub(d.start)
 	switch {
 	case !d.started:
-		*d = delayMeter{fastest: took, before: took, start: sent, started: true}
+		*d = delayMeter{fastest: took, prevFastest: took, start: sent, started: true}
 	case age > 2*delayWindow:
 		// The stream was idle, and the clocks may have drifted apart. Allow for the largest
 		// possible drift, or it would look like a delay and make requests expire.
-		*d = delayMeter{fastest: took, before: d.fastest + age/driftRatio, start: sent, started: true}
+		*d = delayMeter{fastest: took, prevFastest: d.fastest + age/driftRatio, start: sent, started: true}
 	case age > delayWindow:
-		*d = delayMeter{fastest: took, before: d.fastest, start: sent, started: true}
+		*d = delayMeter{fastest: took, prevFastest: d.fastest, start: sent, started: true}
 	default:
 		d.fastest = min(d.fastest, took)
 	}
-	return took - min(d.fastest, d.before)
+	return took - min(d.fastest, d.prevFastest)
 }

@@ -38,9 +38,9 @@ type Exchange struct {
 	Answer
 	Answered clock.Instant // when the Answer arrived, according to PeerConfig.Now
 
-	waits bool               // a Peer owns the Exchange, and will send the answer to done
-	done  chan encodedAnswer // buffered, so a peer never blocks
-	err   error              // why the exchange failed, or nil
+	pending bool               // a Peer owns the Exchange, and will send the answer to done
+	done    chan encodedAnswer // buffered, so a peer never blocks
+	err     error              // why the exchange failed, or nil
 }
 
 // Exchanges is a pool of Exchange values. The zero value is ready for use, and safe for concurrent
@@ -58,7 +58,7 @@ func (p *Exchanges) Get() *Exchange {
 // Put returns ex to the pool. An Exchange that still awaits its answer is left to the garbage
 // collector, because the Peer may yet write to it.
 func (p *Exchanges) Put(ex *Exchange) {
-	if ex.waits {
+	if ex.pending {
 		return
 	}
 	*ex = Exchange{done: ex.done}
@@ -67,13 +67,15 @@ func (p *Exchanges) Put(ex *Exchange) {
 
 // IsWaiting reports whether the exchange was sent, and Await hasn't read its answer yet. ex may be
 // nil.
-func (ex *Exchange) IsWaiting() bool { return ex != nil && ex.waits }
+func (ex *Exchange) IsWaiting() bool { return ex != nil && ex.pending }
 
 // IsDecided reports whether the exchange has ended with a Verdict. ex may be nil.
-func (ex *Exchange) IsDecided() bool { return ex != nil && !ex.waits && ex.err == nil && !ex.NotOwner }
+func (ex *Exchange) IsDecided() bool {
+	return ex != nil && !ex.pending && ex.err == nil && !ex.NotOwner
+}
 
 func (ex *Exchange) receive(e encodedAnswer) {
-	ex.waits, ex.err = false, e.decode(ex)
+	ex.pending, ex.err = false, e.decode(ex)
 }
 
 // answers returns the channel with the answer, or nil if no answer will come.

@@ -56,7 +56,7 @@ func TestFirstDecision(t *testing.T) {
 				s.calls.Put(owner)
 				s.calls.Put(standby)
 				for range 2 { // an Exchange that waits must not return to another caller
-					if ex := s.calls.Get(); ex.waits || len(ex.done) > 0 {
+					if ex := s.calls.Get(); ex.pending || len(ex.done) > 0 {
 						t.Errorf("the pool has an Exchange that waits: %+v", ex)
 					}
 				}

@@ -30,15 +30,15 @@ const (
 
 // A frame is full when it reaches any of these limits.
 const (
-	maxRequests = 1000
-	maxRules    = 64
-	fullFrame   = 40 << 10
+	maxRequests    = 1000
+	maxRules       = 64
+	fullFrameBytes = 40 << 10
 )
 
 const maxRequestBytes = requestBytes + ruleHeader + limit.MaxRuleBytes + detailsBytes
 
 // maxTimeLeft caps the time until a request expires, so that sums of times can't overflow.
-const maxLeft = time.Hour
+const maxTimeLeft = time.Hour
 
 // requestFrame is a frame of requests that is being written.
 type requestFrame struct {
@@ -55,9 +55,9 @@ func newRequestFrame() *requestFrame {
 // add appends a request, and reports whether the frame had room. The request's ID is always encoded
 // if hasID is set. Without an ID, the receiver derives it from the request number.
 func (f *requestFrame) add(w waiter, hasID bool) bool {
-	ex := w.call
+	ex := w.exchange
 	rule := f.indexOf(ex.Request.Rule)
-	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrame {
+	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrameBytes {
 		return false
 	}
 	r := &ex.Request
@@ -128,7 +128,7 @@ type requestReader struct {
 }
 
 // readHeader reads the header of a frame.
-func (r *requestReader) begin(b []byte) error {
+func (r *requestReader) readHeader(b []byte) error {
 	f, err := unseal(b, kindRequests, requestsHeader)
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (r *requestReader) begin(b []byte) error {
 // asker had left when the frame was sent, at most maxTimeLeft. The rule of the request is nil if it
 // is unreadable.
 func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, err error) {
-	f, err := r.cut(requestBytes)
+	f, err := r.readBytes(requestBytes)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -174,11 +174,11 @@ func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, e
 		return 0, 0, malformed("operation %d with %d tokens", ex.Request.Op, ex.Request.Tokens)
 	}
 	left = clock.Instant(binary.BigEndian.Uint64(f[16:])).Sub(r.sent)
-	return number, min(left, maxLeft), nil
+	return number, min(left, maxTimeLeft), nil
 }
 
 // readBytes consumes and returns the next n bytes of the frame.
-func (r *requestReader) cut(n int) ([]byte, error) {
+func (r *requestReader) readBytes(n int) ([]byte, error) {
 	if len(r.rest) < n {
 		return nil, malformed("%d bytes where %d must follow", len(r.rest), n)
 	}
@@ -196,11 +196,11 @@ func (r *requestReader) rule(i int) (*limit.Rule, error) {
 	if i > len(r.rules) {
 		return nil, malformed("rule %d after %d rules", i, len(r.rules))
 	}
-	header, err := r.cut(ruleHeader)
+	header, err := r.readBytes(ruleHeader)
 	if err != nil {
 		return nil, err
 	}
-	encoded, err := r.cut(int(binary.BigEndian.Uint16(header)))
+	encoded, err := r.readBytes(int(binary.BigEndian.Uint16(header)))
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (r *requestReader) rule(i int) (*limit.Rule, error) {
 }
 
 func (r *requestReader) readDetails(ex *Exchange, isTurn bool) error {
-	f, err := r.cut(detailsBytes)
+	f, err := r.readBytes(detailsBytes)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func randomCall(rng *rand.Rand, rules []*limit.Rule) *Exchange {
 func writeFrame(calls []*Exchange, last uint64, now clock.Instant) (frame []byte, written int) {
 	f := newRequestFrame()
 	for i, ex := range calls {
-		w := waiter{call: ex, number: last - uint64(i), expire: now.Add(time.Duration(i))}
+		w := waiter{exchange: ex, number: last - uint64(i), expire: now.Add(time.Duration(i))}
 		hasID := ex.ID != ID{}
 		if !hasID {
 			ex.ID = ID{1, 2, w.number}
@@ -89,7 +89,7 @@ func TestRequestsArriveAsSent(t *testing.T) {
 			t.Fatalf("%d of %d requests fit into the frame", n, len(calls))
 		}
 		r := requestReader{asker: 1, receiver: 2}
-		if err := r.begin(frame); err != nil || r.sent != clock.Instant(now) || r.count != len(calls) {
+		if err := r.readHeader(frame); err != nil || r.sent != clock.Instant(now) || r.count != len(calls) {
 			t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.count, r.sent, len(calls), now)
 		}
 		for i, sent := range calls {
@@ -131,7 +131,7 @@ func TestFrameOfRequestsIsBounded(t *testing.T) {
 			calls[i] = &Exchange{Request: store.Request{Rule: tt.rules[i%len(tt.rules)]}, ID: tt.id}
 		}
 		frame, n := writeFrame(calls, 1, 0)
-		if n != tt.want || len(frame) > fullFrame+maxRequestBytes {
+		if n != tt.want || len(frame) > fullFrameBytes+maxRequestBytes {
 			t.Errorf("%s: %d requests in %d bytes, want %d", tt.name, n, len(frame), tt.want)
 		}
 	}
@@ -249,7 +249,7 @@ func TestMalformedFrames(t *testing.T) {
 // readAll reads a frame of requests.
 func readAll(frame []byte) error {
 	r := requestReader{asker: 1, receiver: 2}
-	if err := r.begin(frame); err != nil {
+	if err := r.readHeader(frame); err != nil {
 		return err
 	}
 	for r.count > 0 {

@@ -27,7 +27,7 @@ func TestGoldenRequests(t *testing.T) {
 	frame := newRequestFrame()
 	for i, ex := range calls {
 		ex.Request.Digest = store.Digest{Hi: 0x0102030405060708, Lo: 0x1112131415161700 + uint64(i)}
-		w := waiter{call: ex, number: firstNumber + uint64(i), expire: clock.Instant(sent + int64(left))}
+		w := waiter{exchange: ex, number: firstNumber + uint64(i), expire: clock.Instant(sent + int64(left))}
 		hasID := ex.ID != ID{}
 		if !hasID {
 			ex.ID = ID{1, 2, w.number}
@@ -37,7 +37,7 @@ func TestGoldenRequests(t *testing.T) {
 	frame.seal(1, sent)
 
 	r := requestReader{asker: 1, receiver: 2}
-	if err := r.begin(golden.Same(t, "requests.v1.bin", *frame.buf)); err != nil || r.sent != sent || r.count != len(calls) {
+	if err := r.readHeader(golden.Same(t, "requests.v1.bin", *frame.buf)); err != nil || r.sent != sent || r.count != len(calls) {
 		t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.count, r.sent, len(calls), sent)
 	}
 	for i, want := range calls {

@@ -36,7 +36,7 @@ func (m *Meter) Traffic() Traffic {
 }
 
 // recordFrame counts a frame of n requests. n must be at least 1.
-func (m *Meter) frame(n int) {
+func (m *Meter) recordFrame(n int) {
 	m.frames[min(bits.Len(uint(n-1)), frameSizes-1)].Add(1)
 	m.requests.Add(int64(n))
 }

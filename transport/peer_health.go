@@ -51,13 +51,13 @@ func (p *Peer) Health() Health {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	h := Health{State: p.state(now), WasConnected: p.reached, Queued: p.queued, Unanswered: len(p.sent)}
+	h := Health{State: p.state(now), WasConnected: p.wasConnected, Queued: p.queued, Unanswered: len(p.sent)}
 	owesAnswer := h.State == Disconnected || len(p.sent) > 0
 	if !owesAnswer {
 		return h
 	}
-	h.IsCutOff = p.isCutOff || now.Sub(p.heard) >= lag.MaxSilence
-	since := p.heard
+	h.IsCutOff = p.isCutOff || now.Sub(p.silenceStart) >= lag.MaxSilence
+	since := p.silenceStart
 	if !h.IsCutOff {
 		since = since.Add(p.Grace())
 	}
@@ -79,24 +79,24 @@ func (p *Peer) Grace() time.Duration {
 func (p *Peer) LastAnswer() clock.Instant {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.answered
+	return p.lastAnswer
 }
 
 func (p *Peer) recordAnswer() {
 	now := p.config.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answered = now
+	p.lastAnswer = now
 }
 
 // state returns the State at the time now. p.mu is held.
 func (p *Peer) state(now clock.Instant) State {
 	switch {
-	case !p.tried:
+	case !p.hasDialed:
 		return Connecting
 	case p.stream == nil:
 		return Disconnected
-	case len(p.sent) > 0 && now.Sub(p.heard) > p.config.Lag.Stretch(3*p.config.Silence):
+	case len(p.sent) > 0 && now.Sub(p.silenceStart) > p.config.Lag.Stretch(3*p.config.Silence):
 		return Unresponsive
 	case p.silent:
 		return Silent

@@ -20,10 +20,10 @@ const (
 	maxUnanswered = 24 << 10
 	// Up to maxUnbatched requests are sent without waiting for each other. They gain little from a
 	// batch, and may be the rules of one TakeAll, which should take a single round trip.
-	fewRequests = 4
+	maxUnbatched = 4
 	// If a round trip exceeds maxLocalRoundTrip, waiting for a frame's answer costs more than small
 	// batches do. So up to minBatch frames may then be in flight.
-	distantTrip = 5 * time.Millisecond
+	maxLocalRoundTrip = 5 * time.Millisecond
 )
 
 // enqueue adds the request of ex to the queue. If mustSend is set, the caller must call send.
@@ -58,7 +58,7 @@ func (p *Peer) id(number uint64) ID {
 // write writes a request into the last frame of the queue. p.mu is held.
 func (p *Peer) write(w waiter) {
 	p.queued++
-	hasID := w.call.ID != p.id(w.number)
+	hasID := w.exchange.ID != p.id(w.number)
 	if n := len(p.queue); n > 0 && p.queue[n-1].add(w, hasID) {
 		return
 	}
@@ -87,7 +87,7 @@ func (p *Peer) canSend() bool {
 		return false
 	case len(p.sent) == 0:
 		return true
-	case p.unanswered >= maxUnanswered:
+	case p.unansweredBytes >= maxUnanswered:
 		return false
 	case p.queued >= minBatch:
 		return true
@@ -96,7 +96,7 @@ func (p *Peer) canSend() bool {
 	case p.distant:
 		return len(p.sent) < minBatch
 	}
-	return max(len(p.waiters.byNumber), len(p.sent)+1) <= fewRequests // the frames of expired requests count too
+	return max(len(p.waiters.byNumber), len(p.sent)+1) <= maxUnbatched // the frames of expired requests count too
 }
 
 // send sends queued frames while canSend allows it. The caller must have become the sender through
@@ -104,7 +104,7 @@ func (p *Peer) canSend() bool {
 func (p *Peer) send() {
 	for {
 		now := p.config.Now()
-		stream, buf := p.next(now)
+		stream, buf := p.nextFrame(now)
 		if stream == nil {
 			return
 		}
@@ -115,7 +115,7 @@ func (p *Peer) send() {
 
 // nextFrame dequeues and seals the next frame, and records it as sent. If no frame may be sent, it
 // returns a nil stream, and the caller is no longer the sender.
-func (p *Peer) next(now clock.Instant) (grpc.ClientStream, *[]byte) {
+func (p *Peer) nextFrame(now clock.Instant) (grpc.ClientStream, *[]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sending = false
@@ -127,13 +127,13 @@ func (p *Peer) next(now clock.Instant) (grpc.ClientStream, *[]byte) {
 	}
 	f := p.dequeue()
 	f.seal(p.config.Version, now)
-	p.config.Meter.frame(f.count)
+	p.config.Meter.recordFrame(f.count)
 	if len(p.sent) == 0 {
-		p.heard = now
+		p.silenceStart = now
 	}
 	p.sent = append(p.sent, sentFrame{len(*f.buf), now})
-	p.unanswered += len(*f.buf)
-	p.wakeAt(p.heard.Add(p.config.Silence + grain))
+	p.unansweredBytes += len(*f.buf)
+	p.wakeAt(p.silenceStart.Add(p.config.Silence + timerResolution))
 	return p.stream, f.buf
 }
 

@@ -64,7 +64,7 @@ func (s *fakeStream) answer(frame []byte) { s.answers <- s.echo(frame) }
 
 func (s *fakeStream) echo(frame []byte) []byte {
 	r := requestReader{asker: 1, receiver: 2}
-	if err := r.begin(frame); err != nil {
+	if err := r.readHeader(frame); err != nil {
 		s.t.Error(err)
 	}
 	answers := make([]byte, answersStart)
@@ -85,18 +85,18 @@ func (s *fakeStream) echo(frame []byte) []byte {
 
 // use makes the peer use the stream until the stream breaks.
 func (s *fakeStream) use(p *Peer) {
-	if p.begin(s, s.hangUp) {
+	if p.onConnect(s, s.hangUp) {
 		p.send()
 	}
 	_ = p.receive(s)
-	p.disconnected()
+	p.onDisconnect()
 }
 
 // fakePeer returns a near Peer that nobody connects.
 func (s *simulation) fakePeer() *Peer {
 	p := newPeer(s.config(1, 2))
 	p.distant = false
-	p.start("", p.watch)
+	p.start("", p.timeoutLoop)
 	s.Cleanup(p.Close)
 	return p
 }
@@ -107,9 +107,9 @@ func (s *simulation) wantIdle(p *Peer) {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.waiters.byNumber) != 0 || len(p.queue) != 0 || p.queued != 0 || len(p.sent) != 0 || p.unanswered != 0 || p.sending {
+	if len(p.waiters.byNumber) != 0 || len(p.queue) != 0 || p.queued != 0 || len(p.sent) != 0 || p.unansweredBytes != 0 || p.sending {
 		s.Errorf("left: %d waiters, %d requests in %d frames, %d frames of %d bytes, sending %v",
-			len(p.waiters.byNumber), p.queued, len(p.queue), len(p.sent), p.unanswered, p.sending)
+			len(p.waiters.byNumber), p.queued, len(p.queue), len(p.sent), p.unansweredBytes, p.sending)
 	}
 }
 
@@ -247,14 +247,14 @@ func TestWhenFramesLeave(t *testing.T) {
 		}
 		add(1)
 		want("a lone request", 1)
-		add(fewRequests - 1)
+		add(maxUnbatched - 1)
 		want("few requests", 1, 1, 1, 1)
 		add(minBatch - 1)
 		want("too few for a batch", 1, 1, 1, 1)
 		add(1)
 		want("enough", 1, 1, 1, 1, minBatch)
 		add(10)
-		for range fewRequests {
+		for range maxUnbatched {
 			answer()
 		}
 		want("all but one answered", minBatch)
@@ -283,14 +283,14 @@ func TestAnsweredPeerIsNotSilent(t *testing.T) {
 		frames := make(chan []byte, 1)
 		stream.serve = func(frame []byte) { frames <- frame }
 		peer := s.fakePeer()
-		peer.begin(stream, stream.hangUp)
+		peer.onConnect(stream, stream.hangUp)
 		go s.ask(peer, 1, time.Second)
 		isReply, err := peer.deliver(stream.echo(<-frames))
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * peer.config.Silence)
-		peer.received(isReply)
+		peer.finishReceive(isReply)
 		if got := peer.Health(); got != (Health{State: Healthy, WasConnected: true}) {
 			t.Errorf("Health() after the answer = %+v, want Healthy with nothing pending", got)
 		}
@@ -310,7 +310,7 @@ func TestExpiredFrameIsNotSent(t *testing.T) {
 		peer := s.fakePeer()
 		go stream.use(peer)
 		synctest.Wait()
-		for range fewRequests { // these leave at once, and all further ones wait
+		for range maxUnbatched { // these leave at once, and all further ones wait
 			go s.ask(peer, 0, time.Hour)
 			synctest.Wait()
 		}
@@ -320,7 +320,7 @@ func TestExpiredFrameIsNotSent(t *testing.T) {
 		time.Sleep(30 * ms) // the first answers have come
 		synctest.Wait()
 		s.ask(peer, 0, 40*ms)
-		if want := slices.Repeat([]uint16{1}, fewRequests+1); !slices.Equal(sizes, want) {
+		if want := slices.Repeat([]uint16{1}, maxUnbatched+1); !slices.Equal(sizes, want) {
 			t.Errorf("frames with %v requests, want %v", sizes, want)
 		}
 		s.wantIdle(peer)
@@ -346,7 +346,7 @@ func TestDistantPeer(t *testing.T) {
 				ask()
 				var wg sync.WaitGroup
 				defer wg.Wait()
-				for range fewRequests {
+				for range maxUnbatched {
 					wg.Go(ask)
 				}
 				time.Sleep(ms)

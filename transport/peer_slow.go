@@ -9,7 +9,7 @@ import (
 // A warning needs minSlowTrips slow round trips in a row, whose frames were sent over at least
 // minSlowPeriod. A single pause of the peer doesn't qualify, because it delays only the frames of
 // one moment.
-const slowCount, minSlowPeriod = 5, 2 * time.Second
+const minSlowTrips, minSlowPeriod = 5, 2 * time.Second
 
 // slowTrips tracks the current series of consecutive slow round trips.
 type slowTrips struct {
@@ -36,7 +36,7 @@ func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 // warnIfSlow warns once for each series of slow round trips.
 func (p *Peer) warnIfSlow() {
 	s := &p.slow
-	isSeries := s.count >= slowCount && s.last.Sub(s.first) >= minSlowPeriod
+	isSeries := s.count >= minSlowTrips && s.last.Sub(s.first) >= minSlowPeriod
 	if !isSeries || s.isLogged {
 		return
 	}

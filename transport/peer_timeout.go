@@ -9,7 +9,7 @@ import (
 const (
 	// timerResolution is the accuracy of timeouts. Requests expire up to this much early rather
 	// than late.
-	grain = time.Millisecond
+	timerResolution = time.Millisecond
 
 	// hangUpTimeout is the silence after which the stream is closed and opened again. TCP may wait
 	// far longer before it tries again over a repaired link.
@@ -18,37 +18,37 @@ const (
 
 // wakeAt arms the timer to fire no later than the given time. p.mu is held.
 func (p *Peer) wakeAt(at clock.Instant) {
-	if at < p.wake {
-		p.wake = at
-		p.setTimer(at.Add(-grain), p.config.Now())
+	if at < p.nextDeadline {
+		p.nextDeadline = at
+		p.setTimer(at.Add(-timerResolution), p.config.Now())
 	}
 }
 
 // setTimer resets the timer to fire at due, or at once if due has passed. p.mu is held.
 func (p *Peer) setTimer(due, now clock.Instant) {
-	p.due = max(due, now)
-	p.timer.Reset(p.due.Sub(now))
+	p.timerDue = max(due, now)
+	p.timer.Reset(p.timerDue.Sub(now))
 }
 
 // stopTimerIfIdle stops the timer if nothing is unanswered. Otherwise each lone request would wake
 // the process once more. p.mu is held.
 func (p *Peer) stopTimerIfIdle() {
 	if len(p.waiters.byNumber) == 0 && len(p.sent) == 0 {
-		p.wake, p.due = clock.Never, clock.Never
+		p.nextDeadline, p.timerDue = clock.Never, clock.Never
 		p.timer.Stop()
 	}
 }
 
 // timeoutLoop fails expired requests, and detects when the peer is silent. It sleeps while no
 // answer is outstanding.
-func (p *Peer) watch() {
+func (p *Peer) timeoutLoop() {
 	defer p.timer.Stop()
 	for {
 		select {
 		case <-p.ctx.Done():
 			return
 		case <-p.timer.C:
-			p.catchUp()
+			p.discountPause()
 			p.onTimer(p.config.Now())
 		}
 	}
@@ -60,11 +60,11 @@ func (p *Peer) watch() {
 // answer are both ready, and if the timer won, A would fail over from a healthy owner. So
 // discountPause deducts the timer's lateness from the silence, and yields to let receive read the
 // answer.
-func (p *Peer) catchUp() {
+func (p *Peer) discountPause() {
 	now := p.config.Now()
 	p.mu.Lock()
-	late := max(0, now.Sub(p.due))
-	p.heard = min(p.heard.Add(late), max(p.heard, now))
+	late := max(0, now.Sub(p.timerDue))
+	p.silenceStart = min(p.silenceStart.Add(late), max(p.silenceStart, now))
 	p.mu.Unlock()
 	p.config.Lag.CatchUp(late)
 }
@@ -73,12 +73,12 @@ func (p *Peer) catchUp() {
 func (p *Peer) onTimer(now clock.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.wake <= now.Add(grain) {
-		p.wake = p.waiters.end(now.Add(grain), statusLate)
+	if p.nextDeadline <= now.Add(timerResolution) {
+		p.nextDeadline = p.waiters.failExpired(now.Add(timerResolution), statusLate)
 		p.checkSilence(now)
 	}
-	if p.wake != clock.Never {
-		p.setTimer(p.wake.Add(-grain), now)
+	if p.nextDeadline != clock.Never {
+		p.setTimer(p.nextDeadline.Add(-timerResolution), now)
 	}
 }
 
@@ -88,14 +88,14 @@ func (p *Peer) checkSilence(now clock.Instant) {
 	if len(p.sent) == 0 {
 		return
 	}
-	silentAt := p.heard.Add(p.config.Lag.Stretch(p.config.Silence))
-	hangUpAt := p.heard.Add(max(hangUpTimeout, p.config.Silence, 2*p.Grace()))
+	silentAt := p.silenceStart.Add(p.config.Lag.Stretch(p.config.Silence))
+	hangUpAt := p.silenceStart.Add(max(hangUpTimeout, p.config.Silence, 2*p.Grace()))
 	switch {
 	case now < silentAt:
-		p.wake = min(p.wake, silentAt.Add(grain))
+		p.nextDeadline = min(p.nextDeadline, silentAt.Add(timerResolution))
 		return
 	case now < hangUpAt:
-		p.wake = min(p.wake, hangUpAt.Add(grain))
+		p.nextDeadline = min(p.nextDeadline, hangUpAt.Add(timerResolution))
 	default:
 		p.hangUp()
 	}

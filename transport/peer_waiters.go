@@ -6,9 +6,9 @@ import (
 
 // waiter is a caller that waits for an answer.
 type waiter struct {
-	call   *Exchange
-	expire clock.Instant
-	number uint64
+	exchange *Exchange
+	expire   clock.Instant
+	number   uint64
 }
 
 // waiters holds the waiting callers of one Peer. Each gets exactly one answer, through
@@ -21,9 +21,9 @@ type waiters struct {
 // add adds a waiter with the next number.
 func (w *waiters) add(ex *Exchange, expire clock.Instant) waiter {
 	w.last++
-	one := waiter{call: ex, expire: expire, number: w.last}
+	one := waiter{exchange: ex, expire: expire, number: w.last}
 	w.byNumber[one.number] = one
-	ex.waits = true
+	ex.pending = true
 	return one
 }
 
@@ -34,18 +34,18 @@ func (w *waiters) answer(number uint64, e encodedAnswer, now clock.Instant) {
 		return
 	}
 	delete(w.byNumber, number)
-	one.call.Answered = now
-	one.call.done <- e
+	one.exchange.Answered = now
+	one.exchange.done <- e
 }
 
 // failExpired removes the waiters that expire at or before now, and answers each with status. It
 // returns the earliest expiry of the remaining waiters, or clock.Never.
-func (w *waiters) end(now clock.Instant, status uint8) (next clock.Instant) {
+func (w *waiters) failExpired(now clock.Instant, status uint8) (next clock.Instant) {
 	next = clock.Never
 	for number, one := range w.byNumber {
 		if one.expire <= now {
 			delete(w.byNumber, number)
-			one.call.done <- encodedAnswer{status}
+			one.exchange.done <- encodedAnswer{status}
 			continue
 		}
 		next = min(next, one.expire)

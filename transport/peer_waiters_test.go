@@ -41,7 +41,7 @@ func TestWaitersInAnyOrder(t *testing.T) {
 			break
 		}
 		if now%100 == 0 {
-			next := w.end(now, statusLate)
+			next := w.failExpired(now, statusLate)
 			for number, ex := range waiting {
 				if w.byNumber[number].number != number {
 					end(number, statusLate)

@@ -17,7 +17,7 @@ type serverStream struct {
 	stream   grpc.ServerStream
 	reader   requestReader
 	delay    delayMeter
-	call     Exchange     // the request being decided
+	current  Exchange     // the request being decided
 	pair     pair         // the pair that locked belongs to
 	locked   *pairAnswers // the answers whose mutex this stream holds; nil between frames
 	relaying sync.WaitGroup
@@ -29,7 +29,7 @@ type serverStream struct {
 }
 
 // serveRequests answers the requests of one stream.
-func (s *Server) ask(stream grpc.ServerStream, from uint64) error {
+func (s *Server) serveRequests(stream grpc.ServerStream, from uint64) error {
 	s.streams.Add(1)
 	defer s.streams.Add(-1)
 	a := &serverStream{Server: s, stream: stream, reader: requestReader{asker: from, receiver: s.self}}
@@ -53,7 +53,7 @@ func (s *Server) ask(stream grpc.ServerStream, from uint64) error {
 
 // answer returns the answers to a frame of requests.
 func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
-	if err := s.reader.begin(b); err != nil {
+	if err := s.reader.readHeader(b); err != nil {
 		return nil, err
 	}
 	now := s.handler.Now()
@@ -62,13 +62,13 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 	answers := (*frame)[:answersStart]
 	defer s.unlock()
 	for s.reader.count > 0 {
-		number, left, err := s.reader.next(&s.call)
+		number, left, err := s.reader.next(&s.current)
 		if err != nil {
 			return nil, err
 		}
 		var e encodedAnswer
 		expire := now.Add(left - late)
-		if owner := s.decide(s.lock(s.call.ID, now), &s.call, now, expire, &e); owner != nil {
+		if owner := s.decide(s.lock(s.current.ID, now), &s.current, now, expire, &e); owner != nil {
 			s.relay(owner, number, expire)
 			continue
 		}
@@ -131,13 +131,13 @@ func (s *Server) decide(pa *pairAnswers, ex *Exchange, now, expire clock.Instant
 // relay forwards the current request to owner in a new goroutine, and sends the answer in a frame
 // of its own.
 func (s *serverStream) relay(owner *Peer, number uint64, expire clock.Instant) {
-	ex := s.calls.Get()
-	ex.Request, ex.ID = s.call.Request, s.call.ID
+	ex := s.exchanges.Get()
+	ex.Request, ex.ID = s.current.Request, s.current.ID
 	version := s.reader.version
 	s.relaying.Go(func() {
 		e := s.askOwner(owner, ex, expire)
-		s.calls.Put(ex)
-		s.sendLate(version, number, &e)
+		s.exchanges.Put(ex)
+		s.sendRelayedAnswer(version, number, &e)
 	})
 }
 
@@ -167,7 +167,7 @@ func (s *Server) askOwner(owner *Peer, ex *Exchange, expire clock.Instant) (e en
 	return e
 }
 
-func (s *serverStream) sendLate(version uint8, number uint64, e *encodedAnswer) {
+func (s *serverStream) sendRelayedAnswer(version uint8, number uint64, e *encodedAnswer) {
 	frame := newBuffer(answersStart + answerBytes)
 	*frame = appendAnswer((*frame)[:answersStart], number, e)
 	sealAnswers(*frame, version, false)

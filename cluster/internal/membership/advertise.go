@@ -22,7 +22,7 @@ import (
 
 // chooseAddress returns the address to advertise. It keeps the previous choice, last, as long as
 // possible. seeds are addresses of other replicas.
-func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.AddrPort) netip.AddrPort {
+func (m *Membership) chooseAddress(ctx context.Context, seeds []string, last netip.AddrPort) netip.AddrPort {
 	bound := m.port.Addr().(*net.TCPAddr).AddrPort()
 	host, port, _ := net.SplitHostPort(m.config.Advertise)
 	wanted, _ := strconv.ParseUint(port, 10, 16) // 0 without Config.Advertise
@@ -42,7 +42,7 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 		if err != nil && last.IsValid() {
 			return last // the name server may be silent for a while
 		}
-		named = slices.DeleteFunc(named, func(answer netip.Addr) bool { return isMisleading(host, answer, ip) })
+		named = slices.DeleteFunc(named, func(answer netip.Addr) bool { return isLoopbackAlias(host, answer, ip) })
 		if len(named) > 0 {
 			candidates = named
 		}
@@ -53,7 +53,7 @@ func (m *Membership) advertise(ctx context.Context, seeds []string, last netip.A
 // isLoopbackAlias reports whether a host name resolved to a loopback address, although other hosts
 // can reach the bound address. For example, Debian's /etc/hosts maps the machine's own name to
 // 127.0.1.1.
-func isMisleading(host string, answer, bound netip.Addr) bool {
+func isLoopbackAlias(host string, answer, bound netip.Addr) bool {
 	_, err := netip.ParseAddr(host)
 	isName := err != nil && host != "localhost"
 	return isName && answer.IsLoopback() && !bound.IsLoopback()

@@ -104,7 +104,7 @@ func TestFailedLookKeepsTheAddress(t *testing.T) {
 		t.Cleanup(m.Close)
 		m.interfaceAddrs = func() ([]net.Addr, error) { return nil, syscall.EMFILE }
 		last := netip.MustParseAddrPort("10.0.0.2:7946")
-		if got := m.advertise(t.Context(), nil, last); got != last {
+		if got := m.chooseAddress(t.Context(), nil, last); got != last {
 			t.Errorf("chooseAddress() = %v, want the last choice %v", got, last)
 		}
 	})

@@ -22,33 +22,33 @@ import (
 // AwaitAgreement asks all members at once.
 
 // viewHashes identifies a view by the hashes of its members and of its partition table.
-type hashes struct{ members, table uint64 }
+type viewHashes struct{ members, table uint64 }
 
-func (r *Roster) hashes() hashes { return hashes{r.Hash, r.Table.Hash()} }
+func (r *Roster) hashes() viewHashes { return viewHashes{r.Hash, r.Table.Hash()} }
 
-func (h hashes) encode() []byte {
+func (h viewHashes) encode() []byte {
 	return pb.Append(nil, &pb.ViewHashes{Members: h.members, Table: h.table})
 }
 
 // decodeHashes returns false if b is empty or malformed.
-func decodeHashes(b []byte) (h hashes, ok bool) {
+func decodeHashes(b []byte) (h viewHashes, ok bool) {
 	var w pb.ViewHashes
 	err := proto.Unmarshal(b, &w)
-	return hashes{w.Members, w.Table}, err == nil && len(b) > 0
+	return viewHashes{w.Members, w.Table}, err == nil && len(b) > 0
 }
 
 // Agrees reports whether m has the same view as r. A member that hasn't reported a view since r was
 // published is assumed to agree.
 func (r *Roster) Agrees(m *Member) bool {
-	reported := m.reported.Load()
+	reported := m.reportedView.Load()
 	return reported == nil || *reported == r.hashes()
 }
 
 // pingDelegate piggybacks the view hashes on the answers to memberlist's probes.
-type pings struct{ m *Membership }
+type pingDelegate struct{ m *Membership }
 
 // AckPayload returns the local view hashes, which memberlist attaches to each answer to a probe.
-func (p pings) AckPayload() []byte {
+func (p pingDelegate) AckPayload() []byte {
 	roster := p.m.Roster()
 	if roster == nil {
 		return nil // memberlist starts before the first view
@@ -63,13 +63,13 @@ const spreadPeriod = 2 * time.Second
 // NotifyPingComplete records the view hashes of the node that answered a probe, and wakes discovery
 // if they differ from ours. It may read only to.Name, because memberlist modifies the node
 // concurrently.
-func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload []byte) {
+func (p pingDelegate) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload []byte) {
 	h, ok := decodeHashes(payload)
 	roster := p.m.Roster()
 	if !ok || roster == nil {
 		return
 	}
-	if p.m.config.Now().Sub(roster.made) < spreadPeriod {
+	if p.m.config.Now().Sub(roster.publishedAt) < spreadPeriod {
 		return
 	}
 	_, id, _ := port.ParseNodeName(to.Name)
@@ -77,9 +77,9 @@ func (p pings) NotifyPingComplete(to *memberlist.Node, _ time.Duration, payload 
 	if member == nil {
 		return
 	}
-	member.reported.Store(&h)
+	member.reportedView.Store(&h)
 	if h != roster.hashes() {
-		p.m.search.Send()
+		p.m.wakeDiscovery.Send()
 	}
 }
 
@@ -147,8 +147,8 @@ func (m *Membership) AwaitAgreement(ctx context.Context) error {
 		return slices.DeleteFunc(slices.Clone(roster.Members), func(member *Member) bool { return agreed[member.ID] })
 	}
 	for backoff := minBackoff; limited.Err() == nil; backoff = min(2*backoff, maxBackoff) {
-		if roster := m.Roster(); roster.Tried() { // a member that is still being dialed would seem silent
-			for _, member := range m.agreeing(limited, roster, unconfirmed(roster)) {
+		if roster := m.Roster(); roster.HasDialedAll() { // a member that is still being dialed would seem silent
+			for _, member := range m.pollViews(limited, roster, unconfirmed(roster)) {
 				agreed[member.ID] = true
 			}
 		}
@@ -161,11 +161,11 @@ func (m *Membership) AwaitAgreement(ctx context.Context) error {
 }
 
 // pollViews asks the given members concurrently, and returns those whose view matches roster.
-func (m *Membership) agreeing(ctx context.Context, roster *Roster, asked []*Member) (members []*Member) {
+func (m *Membership) pollViews(ctx context.Context, roster *Roster, asked []*Member) (members []*Member) {
 	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	forAll(m, "asking for a view", asked, func(member *Member) {
+	forEachParallel(m, "asking for a view", asked, func(member *Member) {
 		if member.hasView(ctx, roster) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -40,7 +40,7 @@ func (t *memberTable) replaced() map[string]bool {
 		switch {
 		case known.askOnly:
 		case known.ended == 0:
-			lastJoin = max(lastJoin, known.seen)
+			lastJoin = max(lastJoin, known.firstSeen)
 		default:
 			lastEnd[known.address] = max(lastEnd[known.address], known.ended)
 		}
@@ -71,7 +71,7 @@ func (c *closedPorts) has(address string) bool {
 }
 
 // prune removes all addresses except those of missing seeds and lost members.
-func (c *closedPorts) keep(missing []string, lost map[string]bool) {
+func (c *closedPorts) prune(missing []string, lost map[string]bool) {
 	for key := range c.addresses.Range {
 		if address := key.(string); !lost[address] && !slices.Contains(missing, address) {
 			c.addresses.Delete(address)

@@ -17,29 +17,29 @@ import (
 )
 
 const (
-	resolveTimeout = 2 * time.Second // applies separately to Config.Discover, Seeds and Advertise
-	maxSeeds       = 1024            // bounds the resolved addresses; a lone replica tries all at once
-	maxDiscovers   = 2               // bounds concurrent calls of Config.Discover, which may hang
-	maxJoins       = 4               // missing seeds to join per search
-	maxLostJoins   = 2               // lost members to join per search; some are gone for good
+	resolveTimeout   = 2 * time.Second // applies separately to Config.Discover, Seeds and Advertise
+	maxSeeds         = 1024            // bounds the resolved addresses; a lone replica tries all at once
+	maxDiscoverCalls = 2               // bounds concurrent calls of Config.Discover, which may hang
+	maxJoins         = 4               // missing seeds to join per search
+	maxLostJoins     = 2               // lost members to join per search; some are gone for good
 )
 
 // The intervals between searches; see nextInterval.
 const (
-	firstPause       = 100 * time.Millisecond
-	alonePause       = time.Second
-	fastSearchPeriod = time.Minute
-	searchPause      = 5 * time.Second
-	idlePause        = 30 * time.Second
+	minSearchInterval   = 100 * time.Millisecond
+	aloneSearchInterval = time.Second
+	fastSearchPeriod    = time.Minute
+	searchInterval      = 5 * time.Second
+	maxSearchInterval   = 30 * time.Second
 )
 
 // discovery joins the replicas that gossip doesn't know to be alive. memberlist alone never heals a
 // split: once A and B have declared each other dead, neither contacts the other again.
 type discovery struct {
-	m        *Membership
-	joined   bool            // a search has reached another replica
-	unlogged []error         // the reasons that warnIfAlone has not logged yet
-	tried    map[string]bool // seeds tried since the replica last had a cluster
+	m               *Membership
+	joined          bool            // a search has reached another replica
+	unloggedReasons []error         // the reasons that warnIfAlone has not logged yet
+	tried           map[string]bool // seeds tried since the replica last had a cluster
 
 	wasRejected bool // most seeds rejected this replica in the last search
 
@@ -52,19 +52,19 @@ type discovery struct {
 
 // discover searches for missing replicas until Close.
 func (m *Membership) discover() {
-	d := &discovery{m: m, tried: map[string]bool{}, unlogged: []error{errForeignSeed, errRefused, errSilentSeed, errNoAddress}}
-	pause := firstPause
+	d := &discovery{m: m, tried: map[string]bool{}, unloggedReasons: []error{errForeignSeed, errRefused, errSilentSeed, errNoAddress}}
+	interval := minSearchInterval
 	for m.ctx.Err() == nil {
 		complete := d.search()
-		pause = d.nextPause(pause, complete)
+		interval = d.nextInterval(interval, complete)
 		select {
 		case <-m.ctx.Done():
-		case <-time.After(jitter(pause)):
-		case <-m.search:
+		case <-time.After(jitter(interval)):
+		case <-m.wakeDiscovery:
 			if m.Formed() {
-				pause = searchPause
+				interval = searchInterval
 			}
-			idle.Sleep(m.ctx, jitter(pause))
+			idle.Sleep(m.ctx, jitter(interval))
 		}
 	}
 }
@@ -78,14 +78,14 @@ func (m *Membership) discover() {
 //	no other replica met, first minute   the same
 //	not complete                         5 s
 //	complete                             doubles from 5 s up to 30 s
-func (d *discovery) nextPause(last time.Duration, complete bool) time.Duration {
+func (d *discovery) nextInterval(last time.Duration, complete bool) time.Duration {
 	switch {
-	case !d.m.Formed(), !d.m.met.Load() && d.m.age() < fastSearchPeriod:
-		return min(2*last, alonePause)
+	case !d.m.Formed(), !d.m.hasMetPeer.Load() && d.m.age() < fastSearchPeriod:
+		return min(2*last, aloneSearchInterval)
 	case complete:
-		return min(max(2*last, searchPause), idlePause)
+		return min(max(2*last, searchInterval), maxSearchInterval)
 	}
-	return searchPause
+	return searchInterval
 }
 
 // jitter randomizes d by up to 20 %, so that replicas don't search at the same time.
@@ -94,32 +94,32 @@ func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 // search joins missing replicas, and reports whether the search is complete.
 func (d *discovery) search() (complete bool) {
 	seeds, seedsErr := d.m.findSeeds(d.m.ctx)
-	if address := d.m.advertise(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
-		d.m.move(address.String())
+	if address := d.m.chooseAddress(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
+		d.m.changeAddress(address.String())
 	}
 	alive, lost := d.m.known.addresses()
-	isNews := seedsErr == nil || len(seeds) > 0 // a failed lookup doesn't mean that the seeds are gone
-	if isNews {
-		d.m.seeds.list(seeds, alive, d.m.Self().Address)
+	hasSeedList := seedsErr == nil || len(seeds) > 0 // a failed lookup doesn't mean that the seeds are gone
+	if hasSeedList {
+		d.m.seeds.setSeeds(seeds, alive, d.m.Self().Address)
 	}
 	missing := slices.DeleteFunc(slices.Clone(seeds), func(address string) bool { return alive[address] })
-	d.m.closedPorts.keep(missing, lost)
+	d.m.closedPorts.prune(missing, lost)
 	disagreeing := d.disagreeing()
-	chosen, leavesOut := d.widen(choose(missing, lost), missing)
+	chosen, leavesOut := d.addUntriedSeeds(chooseJoinTargets(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
-	joinErrs = append(joinErrs, d.join(d.m.seeds.open())...)
-	d.m.triedAll.Store(!leavesOut)
-	if isNews {
+	joinErrs = append(joinErrs, d.join(d.m.seeds.possibleRejecters())...)
+	d.m.triedAllSeeds.Store(!leavesOut)
+	if hasSeedList {
 		d.m.hasSearched.Store(true)
 	}
-	reason := explain(seeds, seedsErr, joinErrs)
+	reason := explainSearchFailure(seeds, seedsErr, joinErrs)
 	d.m.joinErr.Store(&reason)
 	d.warnIfAlone(seeds)
 	d.warnIfRejected()
 	d.warnIfOneWay()
 	d.warnIfInboundOnly()
 	reachesSeeds := len(missing) == 0 || len(joinErrs) == 0
-	hasCluster := d.m.met.Load() || d.m.isFirst()
+	hasCluster := d.m.hasMetPeer.Load() || d.m.hasNoSeeds()
 	isTwoWay := d.oneWaySince == 0 && d.inboundOnlySince == 0
 	return reachesSeeds && hasCluster && len(disagreeing) == 0 && isTwoWay
 }
@@ -130,7 +130,7 @@ func (d *discovery) search() (complete bool) {
 // A search usually tries only a few seeds. Suppose that DNS lists 50 addresses, most of them stale,
 // and the new replica A picks only stale ones. A would conclude that it is alone, and count apart
 // from the running cluster. So its second search tries all the rest.
-func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
+func (d *discovery) addUntriedSeeds(chosen, seeds []string) (_ []string, leavesOut bool) {
 	if hasCluster := len(d.m.known.members()) > 1 && d.m.Formed(); hasCluster {
 		clear(d.tried)
 		return chosen, false
@@ -151,7 +151,7 @@ func (d *discovery) widen(chosen, seeds []string) (_ []string, leavesOut bool) {
 			chosen = append(chosen, seed)
 		}
 		d.tried[seed] = true
-		d.m.triedAll.Store(false) // search sets it again after the joins
+		d.m.triedAllSeeds.Store(false) // search sets it again after the joins
 	}
 	return chosen, leavesOut
 }
@@ -163,7 +163,7 @@ func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err err
 	if m.config.Discover != nil {
 		limited, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
-		found := usercode.Call(limited, &m.discovers, "", m.config.Discover)
+		found := usercode.Call(limited, &m.discoverCalls, "", m.config.Discover)
 		seeds, err = slices.Concat(seeds, found.Value[:min(len(found.Value), maxSeeds)]), found.Err
 	}
 	addresses, errSeeds := resolve(ctx, seeds)
@@ -171,11 +171,11 @@ func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err err
 }
 
 // hasNoSeeds reports whether neither Config.Seeds nor Config.Discover is set.
-func (m *Membership) isFirst() bool { return len(m.config.Seeds) == 0 && m.config.Discover == nil }
+func (m *Membership) hasNoSeeds() bool { return len(m.config.Seeds) == 0 && m.config.Discover == nil }
 
 // chooseJoinTargets returns the addresses to join in one search: some missing seeds and some lost
 // addresses.
-func choose(missing []string, lost map[string]bool) []string {
+func chooseJoinTargets(missing []string, lost map[string]bool) []string {
 	chosen := append(sample(missing, maxJoins), sample(slices.Collect(maps.Keys(lost)), maxLostJoins)...)
 	slices.Sort(chosen)
 	return slices.Compact(chosen)
@@ -208,7 +208,7 @@ func (d *discovery) join(addresses []string) (errs []error) {
 	var reached atomic.Bool
 	failures := make(chan error, len(addresses))
 	isStarting := d.m.age() < formTimeout || !d.m.Formed()
-	forAll(d.m, "joining", addresses, func(address string) {
+	forEachParallel(d.m, "joining", addresses, func(address string) {
 		err := d.m.join(address)
 		d.m.closedPorts.record(address, err)
 		d.m.seeds.record(address, err, d.m.config.Now())
@@ -216,7 +216,7 @@ func (d *discovery) join(addresses []string) (errs []error) {
 		case err == nil:
 			reached.Store(true)
 			if !d.joined && isStarting {
-				d.m.replaceFormer()
+				d.m.raiseGeneration()
 			}
 		case !strings.Contains(err.Error(), port.ErrSelf.Error()): // memberlist doesn't wrap errors
 			failures <- err

@@ -51,6 +51,6 @@ func TestSeedsAreAliases(t *testing.T) {
 		net.Cut(net.Host("10.0.0.1"), net.Host("10.0.0.2"))
 		time.Sleep(time.Minute)
 		net.HealAll()
-		within(t, 2*searchPause, "the split heals", func() bool { return agree(all, 2) })
+		within(t, 2*searchInterval, "the split heals", func() bool { return agree(all, 2) })
 	})
 }

@@ -33,7 +33,7 @@ func classify(err error) error {
 // explainSearchFailure returns the most informative reason why a search found no replica, or nil if
 // every seed answered. lookupErr comes from resolving the seeds, and joinErrs from joining their
 // addresses.
-func explain(addresses []string, lookupErr error, joinErrs []error) error {
+func explainSearchFailure(addresses []string, lookupErr error, joinErrs []error) error {
 	for _, reason := range []error{errForeignSeed, errRefused, errSilentSeed} {
 		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classify(err) == reason }); i >= 0 {
 			return fmt.Errorf("%w (%w)", reason, joinErrs[i])
@@ -52,7 +52,7 @@ func explain(addresses []string, lookupErr error, joinErrs []error) error {
 // It is nil for a replica without seeds, and for one that is its own only seed.
 func (m *Membership) JoinError() error {
 	err := m.joinErr.Load()
-	if err == nil || m.met.Load() || m.isFirst() {
+	if err == nil || m.hasMetPeer.Load() || m.hasNoSeeds() {
 		return nil
 	}
 	return *err
@@ -67,11 +67,11 @@ func (d *discovery) warnIfAlone(addresses []string) {
 		return
 	}
 	isReason := func(reason error) bool { return errors.Is(err, reason) }
-	i := slices.IndexFunc(d.unlogged, isReason)
+	i := slices.IndexFunc(d.unloggedReasons, isReason)
 	if i < 0 {
 		return
 	}
-	d.unlogged = slices.Delete(d.unlogged, i, i+1)
+	d.unloggedReasons = slices.Delete(d.unloggedReasons, i, i+1)
 	d.m.config.Log.Warn("found no other replica, so this replica counts alone, and keeps looking",
 		"error", err, "seeds", d.m.config.Seeds, "addresses", addresses)
 }
@@ -79,9 +79,9 @@ func (d *discovery) warnIfAlone(addresses []string) {
 // warnIfRejected warns when most seeds begin to reject a replica that has met a peer. warnIfAlone
 // covers replicas that have met none.
 func (d *discovery) warnIfRejected() {
-	isRejected := d.m.met.Load() && d.m.IsRejected()
+	isRejected := d.m.hasMetPeer.Load() && d.m.IsRejected()
 	if isRejected && !d.wasRejected {
-		d.m.config.Log.Warn("most seeds that answer have another Secret or Cluster, so this replica won't become ready if it isn't already", "rejecting", d.m.seeds.with(rejects))
+		d.m.config.Log.Warn("most seeds that answer have another Secret or Cluster, so this replica won't become ready if it isn't already", "rejecting", d.m.seeds.withAnswer(rejects))
 	}
 	d.wasRejected = isRejected
 }

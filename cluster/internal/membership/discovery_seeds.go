@@ -38,7 +38,7 @@ type seedState struct {
 
 // setSeeds replaces the list of seeds, and keeps the answers of those that remain. A seed whose
 // address is in members is marked as accepting, and self is left out.
-func (s *seedAnswers) list(seeds []string, members map[string]bool, self string) {
+func (s *seedAnswers) setSeeds(seeds []string, members map[string]bool, self string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := map[string]seedState{}
@@ -74,7 +74,7 @@ func (s *seedAnswers) record(address string, err error, now clock.Instant) {
 }
 
 // withAnswer returns the seeds whose last answer is the given one.
-func (s *seedAnswers) with(answer seedAnswer) []string {
+func (s *seedAnswers) withAnswer(answer seedAnswer) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.DeleteFunc(slices.Collect(maps.Keys(s.byAddress)), func(address string) bool { return s.byAddress[address].answer != answer })
@@ -82,11 +82,11 @@ func (s *seedAnswers) with(answer seedAnswer) []string {
 
 // possibleRejecters returns the untried seeds if any seed has rejected this replica, because they
 // may reject it too. Otherwise it returns nil.
-func (s *seedAnswers) open() []string {
-	if len(s.with(rejects)) == 0 {
+func (s *seedAnswers) possibleRejecters() []string {
+	if len(s.withAnswer(rejects)) == 0 {
 		return nil
 	}
-	return s.with(untried)
+	return s.withAnswer(untried)
 }
 
 // IsRejected reports whether most of the seeds that answer reject this replica. After one
@@ -96,13 +96,13 @@ func (s *seedAnswers) open() []string {
 // each other, and look like a healthy cluster. If they became ready, the deploy would go on and
 // replace the replicas that have the counts.
 func (m *Membership) IsRejected() bool {
-	return len(m.seeds.with(rejects))+len(m.seeds.open()) > len(m.seeds.with(accepts))
+	return len(m.seeds.withAnswer(rejects))+len(m.seeds.possibleRejecters()) > len(m.seeds.withAnswer(accepts))
 }
 
 // MissingSeeds returns the sorted addresses of the seeds that aren't members, and didn't accept the
 // last join.
 func (m *Membership) MissingSeeds() []string {
-	missing := append(m.seeds.with(noAnswer), m.seeds.with(rejects)...)
+	missing := append(m.seeds.withAnswer(noAnswer), m.seeds.withAnswer(rejects)...)
 	slices.Sort(missing)
 	return missing
 }

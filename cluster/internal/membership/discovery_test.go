@@ -60,7 +60,7 @@ func TestAddressesToJoin(t *testing.T) {
 	} {
 		chosen := map[string]bool{}
 		for range 200 {
-			join := choose(tt.missing, set(tt.lost))
+			join := chooseJoinTargets(tt.missing, set(tt.lost))
 			if len(join) != tt.count {
 				t.Fatalf("%s: chooseJoinTargets() = %q, want %d addresses", tt.name, join, tt.count)
 			}
@@ -75,11 +75,11 @@ func TestAddressesToJoin(t *testing.T) {
 func TestPausesOfDiscovery(t *testing.T) {
 	now := time.Duration(0)
 	d := discovery{m: &Membership{config: Config{Now: func() clock.Instant { return clock.Instant(now) }}}}
-	pause := firstPause
+	pause := minSearchInterval
 	expect := func(complete bool, want ...time.Duration) {
 		t.Helper()
 		for _, want := range want {
-			pause = d.nextPause(pause, complete)
+			pause = d.nextInterval(pause, complete)
 			if pause != want {
 				t.Errorf("nextInterval() = %v, want %v", pause, want)
 			}
@@ -89,7 +89,7 @@ func TestPausesOfDiscovery(t *testing.T) {
 	expect(false, 200*ms, 400*ms, 800*ms, s, s)
 	now = fastSearchPeriod
 	expect(false, 5*s, 5*s)
-	d.m.met.Store(true)
+	d.m.hasMetPeer.Store(true)
 	expect(true, 10*s, 20*s, 30*s, 30*s)
 	expect(false, 5*s)
 }
@@ -125,7 +125,7 @@ func TestLostAddresses(t *testing.T) {
 // Discover names too many addresses, and others each time.
 func TestSeedsAreBounded(t *testing.T) {
 	next := netip.MustParseAddr("10.0.0.0")
-	m := &Membership{known: new(memberTable), discovers: usercode.Calls{Max: maxDiscovers}}
+	m := &Membership{known: new(memberTable), discoverCalls: usercode.Calls{Max: maxDiscoverCalls}}
 	m.config.Discover = func(context.Context) (found []string, _ error) {
 		for range 2 * maxSeeds {
 			next = next.Next()
@@ -139,7 +139,7 @@ func TestSeedsAreBounded(t *testing.T) {
 		if len(seeds) != maxSeeds || err != nil {
 			t.Fatalf("findSeeds() = %d seeds, %v; want %d, nil", len(seeds), err, maxSeeds)
 		}
-		d.widen(seeds[:1:1], seeds)
+		d.addUntriedSeeds(seeds[:1:1], seeds)
 	}
 	if len(d.tried) > 2*maxSeeds {
 		t.Errorf("%d seeds are remembered, want at most %d", len(d.tried), 2*maxSeeds)

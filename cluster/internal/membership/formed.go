@@ -25,7 +25,7 @@ func (m *Membership) Formed() bool {
 	if m.formed.Load() {
 		return true
 	}
-	isFormed := m.isFirst() || m.hasMetEstablished() || m.hasSearchedEnough()
+	isFormed := m.hasNoSeeds() || m.hasMetEstablished() || m.hasSearchedEnough()
 	if isFormed {
 		m.formed.Store(true)
 	}
@@ -39,7 +39,7 @@ func (m *Membership) Formed() bool {
 // has yet to answer either of them. If that were enough, they would divide all partitions between
 // them, and start every key with a full bucket.
 func (m *Membership) hasMetEstablished() bool {
-	return m.met.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
+	return m.hasMetPeer.Load() && slices.ContainsFunc(m.Roster().Members, m.isEstablished)
 }
 
 // isEstablished reports whether a member can hold buckets, and started at least formTimeout before
@@ -57,11 +57,11 @@ func (m *Membership) hasSearchedEnough() bool {
 	// search whose lookup failed and so had no seeds to try, and hasSearched from the next, which
 	// left seeds out.
 	hasSearched := m.hasSearched.Load()
-	awaitsSeeds := !m.triedAll.Load() && m.age() < searchTimeout
+	awaitsSeeds := !m.triedAllSeeds.Load() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {
 		return false
 	}
-	return hasSearched && m.met.Load() || m.age() >= formTimeout || m.isLeaving()
+	return hasSearched && m.hasMetPeer.Load() || m.age() >= formTimeout || m.isLeaving()
 }
 
 // isRosterCurrent reports whether the roster includes all members that gossip knows.

@@ -27,12 +27,12 @@ const (
 
 // defaultRequestTimeout is the default of Config.Timeout. A longer timeout implies long round
 // trips, as between regions.
-const localTimeout = 250 * time.Millisecond
+const defaultRequestTimeout = 250 * time.Millisecond
 
 // probeInterval returns the time from one probe to the next. Half of it must suffice for a round
 // trip.
 func (m *Membership) probeInterval() time.Duration {
-	timeout := time.Duration(float64(minProbeTimeout) * float64(m.config.Timeout) / float64(localTimeout))
+	timeout := time.Duration(float64(minProbeTimeout) * float64(m.config.Timeout) / float64(defaultRequestTimeout))
 	return 2 * min(max(minProbeTimeout, timeout), maxProbeTimeout)
 }
 
@@ -46,7 +46,7 @@ func (m *Membership) setSelf(address string) {
 
 // changeAddress advertises a new address for the local replica. The incarnation stays, because the
 // replica still has its buckets.
-func (m *Membership) move(address string) {
+func (m *Membership) changeAddress(address string) {
 	m.config.Log.Info("other replicas reach this replica at another address from now on", "former", m.Self().Address, "address", address)
 	m.setSelf(address)
 	m.updateMetadata(func(d *metadata) { d.address = address })
@@ -81,7 +81,7 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 	c.TCPTimeout = 2 * time.Second
 	c.HandoffQueueDepth = 4096
 	c.EnableCompression = false // the messages are tiny
-	c.Delegate, c.Events, c.Ping = m.known, m.known, pings{m}
+	c.Delegate, c.Events, c.Ping = m.known, m.known, pingDelegate{m}
 	// memberlist reports each lost packet of a normal restart as an error. logChanges logs the
 	// events that matter.
 	c.Logger = slog.NewLogLogger(m.config.Log.Handler(), slog.LevelDebug)
@@ -90,10 +90,10 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 
 // updateMetadata changes the metadata of the local replica and gossips the change.
 func (m *Membership) updateMetadata(change func(*metadata)) {
-	m.telling <- struct{}{}
+	m.metadataLock <- struct{}{}
 	m.known.changeOwn(change)
 	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the update, so a timeout is expected
-	<-m.telling
+	<-m.metadataLock
 }
 
 // raiseGeneration gives the local incarnation the highest generation of all known incarnations with
@@ -102,7 +102,7 @@ func (m *Membership) updateMetadata(change func(*metadata)) {
 // A crashes, and restarts on a host whose clock is behind. Generations come from the clock, so the
 // dead incarnation would look newer, and keep the name. Only a replica that has just started calls
 // raiseGeneration. Otherwise two running replicas with one name would outbid each other forever.
-func (m *Membership) replaceFormer() {
+func (m *Membership) raiseGeneration() {
 	var highest uint64
 	for _, member := range m.known.members() {
 		if member.Name == m.Self().Name && member.ID != m.Self().ID {

@@ -40,7 +40,7 @@ type memberState struct {
 	name       string
 	node       string        // the name in memberlist
 	ended      clock.Instant // when gossip reported it dead or left; 0 while it is alive
-	seen       clock.Instant // when gossip first reported the incarnation
+	firstSeen  clock.Instant // when gossip first reported the incarnation
 	isAbsent   bool          // failed the roll call, although gossip considers it alive
 	wasRemoved bool          // was dropped from the local roster at least once
 }
@@ -49,7 +49,7 @@ type memberState struct {
 func (s memberState) member(id replica.Incarnation) *Member {
 	return &Member{
 		Name: s.name, ID: id, Address: s.address, Leaving: s.leaving, Zone: s.zone, AskOnly: s.askOnly,
-		generation: s.generation, version: s.version, seen: s.seen,
+		generation: s.generation, version: s.version, firstSeen: s.firstSeen,
 	}
 }
 
@@ -116,7 +116,7 @@ func (t *memberTable) holders(self replica.Incarnation) map[replica.Incarnation]
 
 // countAliveSince returns how many incarnations, including the local one, gossip considered alive
 // at or after the given time.
-func (t *memberTable) countSince(since clock.Instant) (n int) {
+func (t *memberTable) countAliveSince(since clock.Instant) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, known := range t.byID {
@@ -149,7 +149,7 @@ func (t *memberTable) recordRemoval(id replica.Incarnation) {
 }
 
 // hasAnnouncedLeave reports whether an incarnation has announced that it is leaving.
-func (t *memberTable) hasAnnounced(id replica.Incarnation) bool {
+func (t *memberTable) hasAnnouncedLeave(id replica.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.byID[id].leaving
@@ -225,7 +225,7 @@ func (t *memberTable) NotifyJoin(n *memberlist.Node) {
 	now := t.now()
 	t.mu.Lock()
 	before := t.byID[replica.Incarnation(id)]
-	t.byID[replica.Incarnation(id)] = memberState{metadata: data, name: name, node: n.Name, seen: cmp.Or(before.seen, now), wasRemoved: before.wasRemoved}
+	t.byID[replica.Incarnation(id)] = memberState{metadata: data, name: name, node: n.Name, firstSeen: cmp.Or(before.firstSeen, now), wasRemoved: before.wasRemoved}
 	close(t.added)
 	t.added = make(chan struct{})
 	t.mu.Unlock()

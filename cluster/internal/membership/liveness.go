@@ -31,8 +31,8 @@ const dialRetries = 3
 // suspicion controls the goroutines that probe and rejoin a member that gossip or the roll call
 // considers dead.
 type suspicion struct {
-	watch context.Context // ends when the member is gone, or no longer suspected
-	end   context.CancelFunc
+	ctx    context.Context // ends when the member is gone, or no longer suspected
+	cancel context.CancelFunc
 }
 
 // withSuspected returns alive plus the members of the last roster that are missing from it but not
@@ -44,12 +44,12 @@ func (m *Membership) withSuspected(last *Roster, alive []*Member) []*Member {
 	for _, member := range last.Members {
 		latest, isKnown := m.known.member(member.ID)
 		isSuspected := isKnown && member.Peer != nil && !isAccountedFor(member, alive)
-		if isSuspected && m.suspect(member).watch.Err() == nil {
+		if isSuspected && m.suspect(member).ctx.Err() == nil {
 			alive = append(alive, latest)
 			continue
 		}
 		if s, ok := m.suspicions[member.ID]; ok {
-			s.end()
+			s.cancel()
 			delete(m.suspicions, member.ID)
 		}
 	}
@@ -70,14 +70,14 @@ func (m *Membership) suspect(member *Member) suspicion {
 	if ok {
 		return s
 	}
-	s.watch, s.end = context.WithCancel(m.ctx)
+	s.ctx, s.cancel = context.WithCancel(m.ctx)
 	m.suspicions[member.ID] = s
 	m.run("watching a suspected member", func() {
-		m.awaitDeath(s.watch, member)
-		s.end()
+		m.awaitDeath(s.ctx, member)
+		s.cancel()
 		m.known.changes.Send()
 	})
-	m.run("joining", func() { m.rejoin(s.watch, member) })
+	m.run("joining", func() { m.rejoin(s.ctx, member) })
 	return s
 }
 
@@ -129,7 +129,7 @@ const resumeKind = uint8(pb.CallKind_CALL_RESUME)
 func (m *Membership) HasStayedMember() bool {
 	ctx, giveUp := m.config.Lag.WithTimeout(m.ctx, max(answerTimeout, m.Roster().Grace()))
 	defer giveUp()
-	forAll(m, "probing", m.Roster().Members, func(member *Member) {
+	forEachParallel(m, "probing", m.Roster().Members, func(member *Member) {
 		if member.Peer == nil || member.AskOnly {
 			return
 		}

@@ -20,7 +20,7 @@ const (
 	// oneWayTTL is how long OneWay stays true while no peer is reachable. Discovery finds a lost
 	// member much sooner, so by then nobody is left to connect, and the last replica must be able
 	// to become ready.
-	desertedTimeout = 30 * time.Second
+	oneWayTTL = 30 * time.Second
 )
 
 // OneWay reports whether the local replica reaches others, but none of them is connected to it.
@@ -51,7 +51,7 @@ func (d *discovery) warnIfOneWay() {
 	if m.expectsPeers() {
 		d.lastReached = now
 	}
-	if !m.OneWay() || now.Sub(d.lastReached) > desertedTimeout {
+	if !m.OneWay() || now.Sub(d.lastReached) > oneWayTTL {
 		d.oneWaySince = 0
 		m.wasOneWay.Store(false)
 		return

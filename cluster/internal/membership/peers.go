@@ -38,7 +38,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 		Log:         m.config.Log,
 		Silence:     min(max(minSilence, m.config.Timeout), maxSilence),
 		Timeout:     m.config.Timeout,
-		IsDistant:   m.config.Timeout > localTimeout,
+		IsDistant:   m.config.Timeout > defaultRequestTimeout,
 		Meter:       m.config.Meter,
 		Dialing:     m.dialing,
 		Lag:         m.config.Lag,
@@ -47,7 +47,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 }
 
 // retirePeer closes the Peer of a former member after a delay, unless the member has rejoined.
-func (m *Membership) retire(former *Member) {
+func (m *Membership) retirePeer(former *Member) {
 	end := m.config.Now().Add(peerGracePeriod)
 	idle.Sleep(m.ctx, max(peerCloseDelay, m.config.Timeout))
 	for former.Peer.Health().IsReachable() && m.config.Now() < end && m.ctx.Err() == nil {

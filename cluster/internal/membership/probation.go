@@ -32,12 +32,12 @@ const (
 	// newcomer has crashed too. It is enough for a whole takeover.
 	loopProbationPeriod = 3 * time.Second
 	// afterCrashPeriod is how long after a crash newcomers are put on probation.
-	crashMemory = 10 * time.Second
+	afterCrashPeriod = 10 * time.Second
 )
 
 // putOnProbation marks the members of the next roster that are on probation.
 func (m *Membership) putOnProbation(last *Roster, next []*Member) {
-	if !m.met.Load() { // this replica is itself the newcomer
+	if !m.hasMetPeer.Load() { // this replica is itself the newcomer
 		return
 	}
 	now := m.config.Now()
@@ -49,17 +49,17 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 			// partition.
 			continue
 		}
-		m.afterCrash = now.Add(crashMemory)
-		if crashed.joinedAfterCrash && now.Sub(crashed.seen) < crashMemory {
-			m.inCrashLoop = now.Add(crashMemory)
+		m.afterCrashUntil = now.Add(afterCrashPeriod)
+		if crashed.joinedAfterCrash && now.Sub(crashed.firstSeen) < afterCrashPeriod {
+			m.crashLoopUntil = now.Add(afterCrashPeriod)
 		}
 	}
-	isAfterCrash, isInLoop := now < m.afterCrash, now < m.inCrashLoop
+	isAfterCrash, isInLoop := now < m.afterCrashUntil, now < m.crashLoopUntil
 	var newcomers []*Member
 	hasOtherTaker := false
 	for _, member := range next {
 		before := last.byID[member.ID]
-		age := now.Sub(member.seen)
+		age := now.Sub(member.firstSeen)
 		// The long probation applies only if the loop was known when the member joined. If A
 		// extended a running probation, while B has missed the first crash and sees no loop, their
 		// views would differ and block all claims for that time.
@@ -68,7 +68,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		// A newcomer that doesn't answer stays on probation, but not forever. If it had crashed,
 		// gossip would declare it dead within afterCrashPeriod. A longer silence means that only
 		// our link to it is cut.
-		mayHaveCrashed := !before.Reachable() && age < crashMemory
+		mayHaveCrashed := !before.Reachable() && age < afterCrashPeriod
 		// The local replica is missing from the last roster if another one had its name.
 		isNewPeer := before == nil && member.ID != m.Self().ID
 		startsAfterCrash := isNewPeer && isYoung && isAfterCrash
@@ -89,9 +89,9 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		// find nobody to hand its buckets to.
 		return
 	}
-	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !has(next, member.ID) })
-	forAll(m, "probing", newcomers, func(member *Member) {
-		shouldAsk := hasLostHolder || now.Sub(member.seen) >= probationPeriod
+	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !containsID(next, member.ID) })
+	forEachParallel(m, "probing", newcomers, func(member *Member) {
+		shouldAsk := hasLostHolder || now.Sub(member.firstSeen) >= probationPeriod
 		hasBuckets := shouldAsk && m.hasBuckets(last.byID[member.ID])
 		member.onProbation = !hasBuckets
 	})
@@ -139,7 +139,7 @@ func (m *Membership) hasBuckets(member *Member) bool {
 	return err == nil && proto.Unmarshal(answer, &holdings) == nil && holdings.HasBuckets
 }
 
-func has(members []*Member, id replica.Incarnation) bool {
+func containsID(members []*Member, id replica.Incarnation) bool {
 	return slices.ContainsFunc(members, func(member *Member) bool { return member.ID == id })
 }
 
@@ -147,10 +147,10 @@ func has(members []*Member, id replica.Incarnation) bool {
 // without announcing that they would leave. It ignores members with AskOnly.
 func (m *Membership) crashed(last *Roster, next []*Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(last.Members), func(member *Member) bool {
-		if member.Peer == nil || member.AskOnly || m.known.hasAnnounced(member.ID) {
+		if member.Peer == nil || member.AskOnly || m.known.hasAnnouncedLeave(member.ID) {
 			return true
 		}
 		h := member.Peer.Health()
-		return has(next, member.ID) && (!h.WasConnected || h.IsReachable())
+		return containsID(next, member.ID) && (!h.WasConnected || h.IsReachable())
 	})
 }

@@ -40,7 +40,7 @@ import (
 const (
 	// minMissedProbes is how many probe intervals a member must be silent before it is marked
 	// absent. memberlist takes as long in a healthy cluster.
-	absentProbes = 5
+	minMissedProbes = 5
 	// rollCallPeriod is how long the roll call continues after gossip has recovered. Suspicions
 	// that memberlist raised earlier can take that long to expire.
 	rollCallPeriod = 10 * time.Second
@@ -49,7 +49,7 @@ const (
 	newcomerPeriod = 3 * time.Second
 	// minConfirmers is how many live nodes memberlist needs to confirm a crash at full speed: one
 	// raises the suspicion, and two confirm it.
-	confirmers = 3
+	minConfirmers = 3
 	// endedNodeTTL is how long memberlist may still count a node that has ended.
 	endedNodeTTL = time.Minute
 )
@@ -67,21 +67,21 @@ func (m *Membership) callRoll() {
 	silent := map[replica.Incarnation]clock.Instant{} // when each holder's silence began
 	for m.ctx.Err() == nil {
 		began, roster := m.config.Now(), m.Roster()
-		holders, hasExtras := m.roll(roster), m.hasExtras()
-		isConfused := hasExtras && m.Health() > 0
-		if len(holders) > 0 && (isConfused || m.lacksConfirmers(roster.countHolders(), began)) {
+		holders, hasExtras := m.rollCallTargets(roster), m.hasExtras()
+		isGossipSlow := hasExtras && m.Health() > 0
+		if len(holders) > 0 && (isGossipSlow || m.lacksConfirmers(roster.countHolders(), began)) {
 			until = began.Add(rollCallPeriod)
 		}
 		switch {
 		case began < until || m.hasAbsent():
 			silent = m.pingAll(holders, silent)
-			m.judge(holders, silent)
-			m.tellNewcomers(silent)
+			m.confirmAbsences(holders, silent)
+			m.reportAbsentToNewcomers(silent)
 		case hasExtras:
 			clear(silent)
 		default:
 			clear(silent)
-			idle.Wait(m.ctx, m.published)
+			idle.Wait(m.ctx, m.wakeRollCall)
 			continue
 		}
 		idle.Sleep(m.ctx, began.Add(m.probeInterval()).Sub(m.config.Now()))
@@ -105,7 +105,7 @@ func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Mem
 	}
 	for _, member := range alive {
 		successor := last.successor(member)
-		wouldReturn := successor != nil && !has(alive, successor.ID)
+		wouldReturn := successor != nil && !containsID(alive, successor.ID)
 		isOnRoll := member.ID != m.Self().ID && !member.AskOnly
 		if wouldReturn && isOnRoll {
 			m.known.setAbsent(member.ID, true)
@@ -118,7 +118,7 @@ func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Mem
 
 // rollCallTargets returns the other holders that are members, or would be if they weren't absent.
 // After a crash loop, gossip may know hundreds more.
-func (m *Membership) roll(roster *Roster) map[replica.Incarnation]memberState {
+func (m *Membership) rollCallTargets(roster *Roster) map[replica.Incarnation]memberState {
 	holders := m.known.holders(m.Self().ID)
 	maps.DeleteFunc(holders, func(id replica.Incarnation, s memberState) bool {
 		mayReturn := s.isAbsent && roster.successor(s.member(id)) == nil
@@ -152,7 +152,7 @@ func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	if m.config.AskOnly {
 		return false // otherwise hundreds of such replicas would ping a small cluster all the time
 	}
-	return holders <= confirmers && m.known.countSince(now.Add(-endedNodeTTL)) > holders
+	return holders <= minConfirmers && m.known.countAliveSince(now.Add(-endedNodeTTL)) > holders
 }
 
 // pingAll probes all holders. For each one that doesn't answer, it returns when the silence began.
@@ -160,7 +160,7 @@ func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 func (m *Membership) pingAll(holders map[replica.Incarnation]memberState, before map[replica.Incarnation]clock.Instant) map[replica.Incarnation]clock.Instant {
 	var mu sync.Mutex
 	began, silent := m.config.Now(), map[replica.Incarnation]clock.Instant{}
-	forAll(m, "probing", slices.Collect(maps.Keys(holders)), func(id replica.Incarnation) {
+	forEachParallel(m, "probing", slices.Collect(maps.Keys(holders)), func(id replica.Incarnation) {
 		if m.ping(holders[id].node, holders[id].address) {
 			m.known.setAbsent(id, false)
 			return
@@ -179,7 +179,7 @@ func (m *Membership) ping(node, address string) (hasAnswered bool) {
 
 // confirmAbsences marks a holder as absent, and reports that to the others, if it has been silent
 // for minMissedProbes intervals and the responsive holders can't reach it either.
-func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent map[replica.Incarnation]clock.Instant) {
+func (m *Membership) confirmAbsences(holders map[replica.Incarnation]memberState, silent map[replica.Incarnation]clock.Instant) {
 	var present, targets []*Member
 	for _, member := range m.Roster().Members {
 		state, isHolder := holders[member.ID]
@@ -189,7 +189,7 @@ func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent m
 		case !isSilent:
 			present = append(present, member)
 		case member.onProbation, state.isAbsent:
-		case m.config.Now().Sub(since) >= absentProbes*m.probeInterval():
+		case m.config.Now().Sub(since) >= minMissedProbes*m.probeInterval():
 			targets = append(targets, member)
 		}
 	}
@@ -199,7 +199,7 @@ func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent m
 		// to gossip, instead of hurrying to take over partitions whose owners are alive.
 		return
 	}
-	forAll(m, "probing", targets, func(member *Member) {
+	forEachParallel(m, "probing", targets, func(member *Member) {
 		if m.isAbsent(member, probers) {
 			m.known.setAbsent(member.ID, true)
 			m.reportAbsent(member.ID, present)
@@ -209,19 +209,19 @@ func (m *Membership) judge(holders map[replica.Incarnation]memberState, silent m
 
 // isAbsent asks the probers to ping target, and reports whether all confirm that it didn't answer.
 func (m *Membership) isAbsent(target *Member, probers []*Member) bool {
-	var isInDoubt atomic.Bool
-	forAll(m, "probing", probers, func(prober *Member) {
+	var isUnconfirmed atomic.Bool
+	forEachParallel(m, "probing", probers, func(prober *Member) {
 		if !m.indirectPingFailed(prober, target) {
-			isInDoubt.Store(true)
+			isUnconfirmed.Store(true)
 		}
 	})
-	return !isInDoubt.Load()
+	return !isUnconfirmed.Load()
 }
 
 // indirectPingFailed asks prober to ping member, and reports whether the ping went unanswered. It
 // returns false if prober itself doesn't answer.
 func (m *Membership) indirectPingFailed(prober, member *Member) bool {
-	ctx, cancel := context.WithTimeout(m.ctx, absentProbes*m.probeInterval())
+	ctx, cancel := context.WithTimeout(m.ctx, minMissedProbes*m.probeInterval())
 	defer cancel()
 	var result pb.ProbeResult
 	answer, err := prober.Peer.Call(ctx, probeKind, pb.Append(nil, &pb.Probe{Member: uint64(member.ID)}))
@@ -240,20 +240,20 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 
 // reportAbsentToNewcomers reports the absent members to the holders that may have joined too late
 // for the first report.
-func (m *Membership) tellNewcomers(silent map[replica.Incarnation]clock.Instant) {
+func (m *Membership) reportAbsentToNewcomers(silent map[replica.Incarnation]clock.Instant) {
 	var absent []replica.Incarnation
 	var newcomers []*Member
 	roster := m.Roster()
-	for id, state := range m.roll(roster) {
+	for id, state := range m.rollCallTargets(roster) {
 		_, isSilent := silent[id]
 		switch {
 		case state.isAbsent:
 			absent = append(absent, id)
-		case !isSilent && m.config.Now().Sub(state.seen) < newcomerPeriod:
+		case !isSilent && m.config.Now().Sub(state.firstSeen) < newcomerPeriod:
 			newcomers = append(newcomers, roster.byID[id])
 		}
 	}
-	forAll(m, "probing", absent, func(id replica.Incarnation) { m.reportAbsent(id, newcomers) })
+	forEachParallel(m, "probing", absent, func(id replica.Incarnation) { m.reportAbsent(id, newcomers) })
 }
 
 // reportAbsent tells others that a member has failed the roll call. Errors are ignored, because
@@ -262,7 +262,7 @@ func (m *Membership) reportAbsent(absent replica.Incarnation, others []*Member) 
 	ctx, cancel := context.WithTimeout(m.ctx, 2*m.probeInterval())
 	defer cancel()
 	report := pb.Append(nil, &pb.Probe{Member: uint64(absent)})
-	forAll(m, "probing", others, func(other *Member) { _, _ = other.Peer.Call(ctx, absentKind, report) })
+	forEachParallel(m, "probing", others, func(other *Member) { _, _ = other.Peer.Call(ctx, absentKind, report) })
 }
 
 // receiveAbsent handles an absentKind call by marking the reported member as absent.
@@ -272,9 +272,9 @@ func (m *Membership) receiveAbsent(payload []byte) error {
 		return fmt.Errorf("cluster: a report of an absent member: %w", err)
 	}
 	id := replica.Incarnation(report.Member)
-	if _, isOnRoll := m.roll(m.Roster())[id]; isOnRoll {
+	if _, isOnRoll := m.rollCallTargets(m.Roster())[id]; isOnRoll {
 		m.known.setAbsent(id, true)
-		m.published.Send() // callRoll pings the member until it answers
+		m.wakeRollCall.Send() // callRoll pings the member until it answers
 	}
 	return nil
 }

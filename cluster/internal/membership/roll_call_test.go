@@ -19,7 +19,7 @@ func TestRollHasNoReplacedIncarnation(t *testing.T) {
 			start(t, at(net, fmt.Sprint("10.0.1.", i+1), "b"))
 			time.Sleep(time.Second)
 		}
-		if known, roll := m.known.holders(m.Self().ID), m.roll(m.Roster()); len(known) != 4 || len(roll) != 1 {
+		if known, roll := m.known.holders(m.Self().ID), m.rollCallTargets(m.Roster()); len(known) != 4 || len(roll) != 1 {
 			t.Errorf("gossip knows %d other holders, and the roll has %d", len(known), len(roll))
 		}
 	})

@@ -30,11 +30,11 @@ type Member struct {
 	onProbation      bool          // the member holds no buckets yet; see probation.go
 	joinedAfterCrash bool          // the member started just after a crash
 	joinedInLoop     bool          // the member started during a crash loop that is still going on
-	seen             clock.Instant // when gossip first reported the incarnation
+	firstSeen        clock.Instant // when gossip first reported the incarnation
 	generation       uint64        // orders the incarnations of one name
 	version          uint8         // the latest frame version that both replicas support
 	// reportedView holds the view hashes from the member's last answer to a probe, or nil.
-	reported atomic.Pointer[hashes]
+	reportedView atomic.Pointer[viewHashes]
 }
 
 // Reachable reports whether the member answers. The local replica is always reachable, and a nil
@@ -89,12 +89,12 @@ type Roster struct {
 	// Hash identifies the set of incarnations in Members.
 	Hash uint64
 
-	assigned  []*Member // the members of Table, in the same order
-	byID      map[replica.Incarnation]*Member
-	connected map[replica.Incarnation]*Member // members with an open Peer, including former members
-	made      clock.Instant                   // read from Config.Now
-	largest   int                             // the previous roster's Size when this one was built
-	hasLost   bool                            // Lost wasn't empty when the roster was built
+	assigned     []*Member // the members of Table, in the same order
+	byID         map[replica.Incarnation]*Member
+	connected    map[replica.Incarnation]*Member // members with an open Peer, including former members
+	publishedAt  clock.Instant                   // read from Config.Now
+	previousSize int                             // the previous roster's Size when this one was built
+	hasLost      bool                            // Lost wasn't empty when the roster was built
 }
 
 // newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the
@@ -169,14 +169,14 @@ func (r *Roster) View() replica.View {
 	}
 	view.Hash = hashOf(view.Members)
 	for p := range view.Assigned {
-		view.Assigned[p] = takerID(r.Assigned(p))
+		view.Assigned[p] = acceptingID(r.Assigned(p))
 	}
-	view.Standby = func(p int) replica.Incarnation { return takerID(r.Standby(p)) }
+	view.Standby = func(p int) replica.Incarnation { return acceptingID(r.Standby(p)) }
 	return view
 }
 
 // acceptingID returns m's ID if m accepts partitions, and otherwise 0.
-func takerID(m *Member) replica.Incarnation {
+func acceptingID(m *Member) replica.Incarnation {
 	if !m.AcceptsPartitions() {
 		return 0
 	}
@@ -240,15 +240,15 @@ const calmPeriod = time.Minute
 // requests. A's share must stay a tenth. So the number falls only after calmPeriod without a lost
 // member.
 func (r *Roster) Size(now clock.Instant) int {
-	if isCalm := !r.hasLost && now.Sub(r.made) >= calmPeriod; isCalm {
+	if isCalm := !r.hasLost && now.Sub(r.publishedAt) >= calmPeriod; isCalm {
 		return len(r.Members)
 	}
-	return max(r.largest, len(r.Members))
+	return max(r.previousSize, len(r.Members))
 }
 
 // HasDialedAll reports whether the first connection attempt to each member has finished. It ignores
 // members with AskOnly.
-func (r *Roster) Tried() bool {
+func (r *Roster) HasDialedAll() bool {
 	return !slices.ContainsFunc(r.Members, func(m *Member) bool {
 		return m.Peer != nil && !m.AskOnly && m.Peer.Health().State == transport.Connecting
 	})

@@ -14,7 +14,7 @@ func (m *Membership) logChanges(last, next *Roster) {
 		about := log.With("replica", member.Name, "address", member.Address)
 		// The roster may lack the announcement, if the leave message followed it immediately.
 		switch {
-		case member.AskOnly || m.known.hasAnnounced(member.ID):
+		case member.AskOnly || m.known.hasAnnouncedLeave(member.ID):
 			about.Info("a replica has left")
 		case !member.Peer.Health().WasConnected:
 			about.Warn("lost a replica before any connection to it succeeded; unless it has crashed, a firewall blocks its port, or its Config.Advertise is wrong")
@@ -34,11 +34,11 @@ func (m *Membership) logChanges(last, next *Roster) {
 			about.Info("a replica is leaving, and hands its keys over with their counts")
 		}
 	}
-	m.checkName(last, next)
+	m.warnIfNameTaken(last, next)
 }
 
 // warnIfNameTaken warns if a newer replica has taken the name of the local replica.
-func (m *Membership) checkName(last, next *Roster) {
+func (m *Membership) warnIfNameTaken(last, next *Roster) {
 	if m.known.ownMetadata().leaving { // a leaving replica expects its successor to take the name
 		return
 	}

@@ -18,13 +18,13 @@ const (
 )
 
 // followGossip rebuilds the roster after each burst of changes that gossip reports.
-func (m *Membership) follow() {
+func (m *Membership) followGossip() {
 	for m.awaitChange() {
 		debounce(m.ctx, m.known.changes)
 		if m.ctx.Err() != nil {
 			return
 		}
-		if err := m.update(); err != nil {
+		if err := m.updateRoster(); err != nil {
 			m.config.Log.Error("keeping the former view of the cluster", "error", err)
 		}
 	}
@@ -56,7 +56,7 @@ func debounce(ctx context.Context, changes <-chan struct{}) {
 
 // updateRoster builds a roster of all live replicas, and publishes it if it changed. Open calls it
 // once; after that only followGossip does.
-func (m *Membership) update() error {
+func (m *Membership) updateRoster() error {
 	last := m.Roster()
 	alive := newest(m.withoutReplaced(last, m.withSuspected(last, m.known.members())))
 	if len(alive) == 0 {
@@ -71,19 +71,19 @@ func (m *Membership) update() error {
 		return fmt.Errorf("cluster: %d members: %w", len(alive), err)
 	}
 	if last != nil {
-		next.largest, next.hasLost = last.Size(m.config.Now()), len(m.lost(next)) > 0
+		next.previousSize, next.hasLost = last.Size(m.config.Now()), len(m.lost(next)) > 0
 	}
 	m.publish(next)
-	m.published.Send()
-	m.changed(next)
+	m.wakeRollCall.Send()
+	m.onChange(next)
 	// Set hasMetPeer only after onChange has delivered the new view, because the flag can make the
 	// replica Formed. If it were Formed while ownership still has the view with one member, it
 	// would take all partitions for itself.
 	if len(next.Members) > 1 {
-		m.met.Store(true)
+		m.hasMetPeer.Store(true)
 	}
-	if m.met.Load() { // until then discovery searches frequently anyway
-		m.search.Send()
+	if m.hasMetPeer.Load() { // until then discovery searches frequently anyway
+		m.wakeDiscovery.Send()
 	}
 	m.logChanges(last, next)
 	return nil
@@ -100,13 +100,13 @@ func (m *Membership) publish(next *Roster) {
 			m.connected[member.ID] = member
 		}
 	}
-	next.made = m.config.Now()
+	next.publishedAt = m.config.Now()
 	next.connected = maps.Clone(m.connected)
 	last := m.roster.Swap(next)
 	for id, member := range m.connected {
 		if next.byID[id] == nil && last.byID[id] != nil {
 			m.known.recordRemoval(id)
-			m.run("retiring a peer", func() { m.retire(member) })
+			m.run("retiring a peer", func() { m.retirePeer(member) })
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (p *Port) recordRejection(from net.Addr, err error) {
 // accept performs the server's TLS handshake, and verifies the client's hello. gRPC has set a
 // deadline.
 func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
-	defer recoverUser(&err)
+	defer recoverCallback(&err)
 	began := time.Now() // a client may send its hello before our handshake returns
 	secure := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -101,7 +101,7 @@ func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	}
 	conn, err := p.newConn(secure, 0, began)
 	if err == nil {
-		err = conn.greet()
+		err = conn.readHello()
 	}
 	if err == nil {
 		raw.limit.admit(raw)
@@ -120,7 +120,7 @@ func (c portCredentials) ClientHandshake(ctx context.Context, _ string, raw net.
 
 // connect performs the client's TLS handshake, and sends the hello.
 func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remote uint64) (_ *conn, err error) {
-	defer recoverUser(&err)
+	defer recoverCallback(&err)
 	config, err := p.tlsConfig(nil, protocol)
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (p *Port) connect(ctx context.Context, raw net.Conn, protocol string, remot
 
 // tlsConfig returns the configuration of one connection. hello is nil for a client.
 func (p *Port) tlsConfig(hello *tls.ClientHelloInfo, protocols ...string) (*tls.Config, error) {
-	c := p.own.Clone()
+	c := p.defaultTLS.Clone()
 	if p.config.TLS != nil {
 		current, err := currentTLS(p.config.TLS, cmp.Or(hello, clientHello(p.config.TLS)))
 		if err == nil {

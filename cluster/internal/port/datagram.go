@@ -28,14 +28,14 @@ const (
 
 	// maxDatagramBytes is the size of the read buffer. It exceeds memberlist's
 	// Config.UDPBufferSize.
-	maxDatagram = 2048
+	maxDatagramBytes = 2048
 
 	// maxDatagramAge is how late or early a datagram may arrive. memberlist remembers dead members
 	// for 30 s (GossipToTheDeadTime). So a replayed datagram never brings a dead member back.
-	maxAge = 12 * time.Second
+	maxDatagramAge = 12 * time.Second
 
 	// readRetryDelay is the wait after a failed read, so that a broken socket causes no busy loop.
-	errorPause = 10 * time.Millisecond
+	readRetryDelay = 10 * time.Millisecond
 )
 
 var (
@@ -54,7 +54,7 @@ func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 // openDatagram decrypts a datagram into a new buffer, and returns its message. It fails with
 // errStranger or errPredecessor unless a replica sealed the datagram for this incarnation at most
 // maxDatagramAge ago.
-func (p *Port) open(b []byte) (message []byte, err error) {
+func (p *Port) openDatagram(b []byte) (message []byte, err error) {
 	if len(b) < Overhead {
 		return nil, errStranger
 	}
@@ -72,7 +72,7 @@ func (p *Port) open(b []byte) (message []byte, err error) {
 		}
 		return nil, errPredecessor // for a while all replicas, even this one, still gossip to it
 	}
-	p.update(sender, func(r *remote) { r.tunnel.recordDatagram() })
+	p.updateRemote(sender, func(r *remote) { r.tunnel.recordDatagram() })
 	return plain[timeBytes+incarnationBytes:], nil
 }
 
@@ -82,15 +82,15 @@ func (p *Port) isFresh(sender uint64, sent int64) bool {
 	r := p.remoteOf(sender)
 	// A datagram has no certificate. So under Config.TLS the sender needs a recent connection, or a
 	// replica with a revoked certificate would stay a member.
-	if p.config.TLS != nil && time.Since(r.greeted) > maxConnAge+maxAge {
+	if p.config.TLS != nil && time.Since(r.lastHello) > maxConnAge+maxDatagramAge {
 		return false
 	}
-	late := p.now() + r.ahead - sent
-	return max(late, -late) <= maxAge.Milliseconds()
+	late := p.now() + r.clockOffset - sent
+	return max(late, -late) <= maxDatagramAge.Milliseconds()
 }
 
 // hasMet reports whether an incarnation has sent a hello.
-func (p *Port) hasMet(incarnation uint64) bool { return !p.remoteOf(incarnation).greeted.IsZero() }
+func (p *Port) hasMet(incarnation uint64) bool { return !p.remoteOf(incarnation).lastHello.IsZero() }
 
 // unseal tries each accepted key on a datagram, and returns the plaintext or nil. Datagrams are
 // rare enough to derive the sender's key each time.
@@ -106,7 +106,7 @@ func (p *Port) unseal(sender uint64, b []byte) []byte {
 // receive passes the messages of all valid datagrams to memberlist.
 func (p *Port) receive() {
 	defer p.reading.Done()
-	buffer := make([]byte, maxDatagram)
+	buffer := make([]byte, maxDatagramBytes)
 	for {
 		n, from, err := p.datagrams.ReadFrom(buffer)
 		now := time.Now()
@@ -114,10 +114,10 @@ func (p *Port) receive() {
 			return
 		}
 		if err != nil {
-			idle.Sleep(p.ctx, errorPause)
+			idle.Sleep(p.ctx, readRetryDelay)
 			continue
 		}
-		message, err := p.open(buffer[:n])
+		message, err := p.openDatagram(buffer[:n])
 		if err == errStranger {
 			p.dropped.Add(1)
 		}

@@ -16,7 +16,7 @@ func newPort(t testing.TB, incarnation uint64, secret []byte) *Port {
 	}
 	return &Port{
 		config: Config{Incarnation: incarnation}, opened: time.Now(), epoch: time.Now(),
-		keys: []keys{k}, seal: k.datagramKey(incarnation), own: own, remotes: map[uint64]*remote{},
+		keys: []keys{k}, seal: k.datagramKey(incarnation), defaultTLS: own, remotes: map[uint64]*remote{},
 	}
 }
 
@@ -28,7 +28,7 @@ func TestDatagrams(t *testing.T) {
 		sealed := a.sealFor(2, message)
 		expect := func(what string, p *Port, datagram []byte, want bool) {
 			t.Helper()
-			if got, err := p.open(datagram); (err == nil) != want || want && !bytes.Equal(got, message) {
+			if got, err := p.openDatagram(datagram); (err == nil) != want || want && !bytes.Equal(got, message) {
 				t.Errorf("%s: openDatagram() = %q, %v; want success %t", what, got, err, want)
 			}
 		}
@@ -48,12 +48,12 @@ func TestDatagrams(t *testing.T) {
 			expect("cut short", b, sealed[:end], false)
 		}
 		expect("too long", b, append(bytes.Clone(sealed), 0), false)
-		time.Sleep(maxAge)
+		time.Sleep(maxDatagramAge)
 		expect("as old as allowed", b, sealed, true)
 		time.Sleep(time.Millisecond)
 		expect("too old", b, sealed, false)
 		expect("too old, after a restart", newPort(t, 2, ours), sealed, false)
-		b.update(1, func(r *remote) { r.ahead = -2*maxAge.Milliseconds() - 2 })
+		b.updateRemote(1, func(r *remote) { r.clockOffset = -2*maxDatagramAge.Milliseconds() - 2 })
 		expect("from the future", b, sealed, false)
 	})
 }
@@ -62,12 +62,12 @@ func TestDatagrams(t *testing.T) {
 func TestManyRemotes(t *testing.T) {
 	p := newPort(t, 1, ours)
 	for i := range uint64(3 * maxRemotes) {
-		p.update(i, func(r *remote) { r.ahead = int64(i) })
+		p.updateRemote(i, func(r *remote) { r.clockOffset = int64(i) })
 		if len(p.remotes) > maxRemotes {
 			t.Fatalf("len(remotes) = %d, want at most %d", len(p.remotes), maxRemotes)
 		}
 	}
-	if _, err := p.open(newPort(t, 2, ours).sealFor(1, nil)); err != nil {
+	if _, err := p.openDatagram(newPort(t, 2, ours).sealFor(1, nil)); err != nil {
 		t.Error("a datagram wasn't opened")
 	}
 }
@@ -85,7 +85,7 @@ func FuzzDatagram(f *testing.F) {
 			changed[(int(at)+i)%len(changed)] ^= c
 		}
 		for _, d := range [][]byte{changed, change, append(bytes.Clone(sealed), change...)} {
-			if _, err := b.open(d); (err == nil) != bytes.Equal(d, sealed) {
+			if _, err := b.openDatagram(d); (err == nil) != bytes.Equal(d, sealed) {
 				t.Errorf("openDatagram(%x) = %v, want nil exactly if the datagram is unchanged", d, err)
 			}
 		}
@@ -105,14 +105,14 @@ func BenchmarkDatagram(b *testing.B) {
 	b.Run("open", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			to.open(sealed)
+			to.openDatagram(sealed)
 		}
 	})
 	b.Run("of a stranger", func(b *testing.B) {
 		b.ReportAllocs()
 		sealed := newPort(b, 3, theirs).sealFor(2, message)
 		for b.Loop() {
-			to.open(sealed)
+			to.openDatagram(sealed)
 		}
 	})
 }
@@ -124,17 +124,17 @@ func TestDatagramsOfKnownReplicas(t *testing.T) {
 		a, b := newPort(t, 1, ours), newPort(t, 2, ours)
 		b.config.TLS = new(tls.Config)
 		for _, other := range []uint64{1, 3} {
-			b.update(other, func(r *remote) { r.greeted = time.Now() })
+			b.updateRemote(other, func(r *remote) { r.lastHello = time.Now() })
 		}
-		if _, err := b.open(a.sealFor(3, nil)); err != errStranger {
+		if _, err := b.openDatagram(a.sealFor(3, nil)); err != errStranger {
 			t.Errorf("openDatagram(for another member) = %v, want errStranger", err)
 		}
 		time.Sleep(maxConnAge)
-		if _, err := b.open(a.sealFor(2, nil)); err != nil {
+		if _, err := b.openDatagram(a.sealFor(2, nil)); err != nil {
 			t.Errorf("openDatagram() while the connection lasts = %v, want nil", err)
 		}
-		time.Sleep(maxAge + time.Second)
-		if _, err := b.open(a.sealFor(2, nil)); err != errStranger {
+		time.Sleep(maxDatagramAge + time.Second)
+		if _, err := b.openDatagram(a.sealFor(2, nil)); err != errStranger {
 			t.Errorf("openDatagram() without a new connection = %v, want errStranger", err)
 		}
 	})

@@ -33,29 +33,31 @@ const (
 
 // datagramsToCloseTunnel is how many datagrams must arrive to end TunnelOneWay. A single datagram
 // is too few, because the member sends each tunneled message also as a datagram.
-const closeAfter = 3
+const datagramsToCloseTunnel = 3
 
 // tunnel is the state of the tunnel to a member.
 type tunnel struct {
 	lacksDatagram bool // no datagram has arrived since the last gossip stream
-	wanted        int  // datagrams that must still arrive to end TunnelOneWay
+	datagramsLeft int  // datagrams that must still arrive to end TunnelOneWay
 	received      int  // tunneled messages received after maxDatagramAge without a datagram
 	lastDatagram  time.Time
 }
 
-func (t *tunnel) recordDatagram() { *t = tunnel{wanted: max(t.wanted-1, 0), lastDatagram: time.Now()} }
+func (t *tunnel) recordDatagram() {
+	*t = tunnel{datagramsLeft: max(t.datagramsLeft-1, 0), lastDatagram: time.Now()}
+}
 
 // minTunneledToWarn is how many tunneled messages must arrive without a datagram in between before
 // the port warns that UDP is blocked.
-const warnAfter = 10
+const minTunneledToWarn = 10
 
 // TunnelTo returns the state of the tunnel to an incarnation.
 func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
-	p.update(incarnation, func(r *remote) {
+	p.updateRemote(incarnation, func(r *remote) {
 		switch {
 		case r.tunnel.lacksDatagram:
 			t = TunnelBothWays
-		case r.tunnel.wanted > 0:
+		case r.tunnel.datagramsLeft > 0:
 			t = TunnelOneWay
 		}
 	})
@@ -66,16 +68,16 @@ func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
 // datagram. t is the state of the tunnel at the member.
 func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net.Addr, t Tunnel, message []byte) {
 	tunneled := 0
-	p.update(incarnation, func(r *remote) {
+	p.updateRemote(incarnation, func(r *remote) {
 		if t == TunnelBothWays {
-			r.tunnel.wanted = closeAfter
+			r.tunnel.datagramsLeft = datagramsToCloseTunnel
 		}
-		if time.Since(r.tunnel.lastDatagram) > maxAge { // in an overload, messages arrive in bursts
+		if time.Since(r.tunnel.lastDatagram) > maxDatagramAge { // in an overload, messages arrive in bursts
 			r.tunnel.received++
 		}
 		tunneled = r.tunnel.received
 	})
-	if tunneled == warnAfter {
+	if tunneled == minTunneledToWarn {
 		_, port, _ := net.SplitHostPort(p.Addr().String())
 		p.config.Log.Warn("a member reaches this replica over TCP, but not over UDP; allow UDP traffic to the same port, or gossip takes more time and CPU",
 			"port", port, "member", from.String())
@@ -90,5 +92,5 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 // for each gossip stream, because memberlist falls back to a stream when a UDP probe goes
 // unanswered.
 func (p *Port) openTunnel(incarnation uint64) {
-	p.update(incarnation, func(r *remote) { r.tunnel.lacksDatagram = true })
+	p.updateRemote(incarnation, func(r *remote) { r.tunnel.lacksDatagram = true })
 }

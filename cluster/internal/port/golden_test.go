@@ -27,7 +27,7 @@ func TestGoldenKeys(t *testing.T) {
 func TestGoldenDatagram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sender, receiver := newPort(t, 1, []byte(goldenSecret)), newPort(t, 2, []byte(goldenSecret))
-		message, err := receiver.open(golden.Read(t, "datagram.bin", sender.sealFor(2, []byte("alive"))))
+		message, err := receiver.openDatagram(golden.Read(t, "datagram.bin", sender.sealFor(2, []byte("alive"))))
 		if string(message) != "alive" || err != nil {
 			t.Errorf("openDatagram(datagram.bin) = %q, %v; want alive, nil", message, err)
 		}
@@ -58,10 +58,10 @@ func TestGoldenHello(t *testing.T) {
 			t.Errorf("the tag has changed: got %x, want %x", sent, want)
 		}
 		frozen := golden.Same(t, "hello.bin", bind(sent, make([]byte, len(binding))))
-		if err := client.check(bind(frozen, binding)); err != nil {
+		if err := client.verifyHello(bind(frozen, binding)); err != nil {
 			t.Fatal(err)
 		}
-		if ahead := receiver.remoteOf(incarnation).ahead; ahead != 0 {
+		if ahead := receiver.remoteOf(incarnation).clockOffset; ahead != 0 {
 			t.Errorf("the sender's clock is read as %d ms ahead", ahead)
 		}
 	})

@@ -19,10 +19,10 @@ var _ memberlist.NodeAwareTransport = (*Port)(nil)
 
 const (
 	// maxGossipBytes bounds the bytes read from a gossip stream. It fits the state of 5000 members.
-	maxGossip = 4 << 20
+	maxGossipBytes = 4 << 20
 	// compressedMsgType is the first byte of memberlist's compressed messages. They are rejected,
 	// because no replica compresses, and a short message could unpack to gigabytes.
-	compressed = 9
+	compressedMsgType = 9
 )
 
 var errGossip = errors.New("cluster: a gossip stream is too long or compressed")
@@ -53,8 +53,8 @@ func (c *gossipConn) Close() error {
 // Read implements net.Conn.
 func (c *gossipConn) Read(b []byte) (int, error) {
 	n, err := c.conn.Read(b)
-	isCompressed := c.read == 0 && n > 0 && b[0] == compressed
-	if isCompressed || c.read+n > maxGossip {
+	isCompressed := c.read == 0 && n > 0 && b[0] == compressedMsgType
+	if isCompressed || c.read+n > maxGossipBytes {
 		_ = c.Close()
 		return 0, errGossip
 	}

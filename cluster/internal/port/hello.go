@@ -39,11 +39,11 @@ const maxConnAge = 10 * time.Minute
 // conn is a connection to another replica.
 type conn struct {
 	*tls.Conn
-	port    *Port
-	remote  uint64      // the other end's incarnation; before its hello, the expected one or 0 for any
-	began   time.Time   // the earliest time at which the other end can have sent its hello
-	greeted bool        // the other end has sent a valid hello
-	expiry  *time.Timer // closes the connection at maxConnAge; nil without Config.TLS
+	port          *Port
+	remote        uint64      // the other end's incarnation; before its hello, the expected one or 0 for any
+	began         time.Time   // the earliest time at which the other end can have sent its hello
+	helloVerified bool        // the other end has sent a valid hello
+	expiry        *time.Timer // closes the connection at maxConnAge; nil without Config.TLS
 }
 
 // newConn wraps a connection whose TLS handshake is complete, and sends the hello.
@@ -89,8 +89,8 @@ func (k *keys) tag(state *tls.ConnectionState, hello []byte) ([]byte, error) {
 // Read implements net.Conn. The first call consumes and verifies the other end's hello, so a client
 // can write without waiting for it.
 func (c *conn) Read(b []byte) (int, error) {
-	if !c.greeted {
-		if err := c.greet(); err != nil {
+	if !c.helloVerified {
+		if err := c.readHello(); err != nil {
 			return 0, err
 		}
 	}
@@ -98,21 +98,21 @@ func (c *conn) Read(b []byte) (int, error) {
 }
 
 // readHello reads and verifies the other end's hello. It closes the connection on error.
-func (c *conn) greet() error {
+func (c *conn) readHello() error {
 	var hello [helloBytes]byte
 	_, err := io.ReadFull(c.Conn, hello[:])
 	if err == nil {
-		err = c.check(hello[:])
+		err = c.verifyHello(hello[:])
 	}
 	if err != nil {
 		_ = c.Close()
 		return fmt.Errorf("cluster: connection with %s: %w", c.RemoteAddr(), err)
 	}
-	c.greeted = true
+	c.helloVerified = true
 	return nil
 }
 
-func (c *conn) check(hello []byte) error {
+func (c *conn) verifyHello(hello []byte) error {
 	state := c.ConnectionState()
 	said, proof := hello[:incarnationBytes+timeBytes], hello[incarnationBytes+timeBytes:]
 	valid := func(k keys) bool {
@@ -130,6 +130,6 @@ func (c *conn) check(hello []byte) error {
 	}
 	c.remote = from
 	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.port.clockAt(c.began)
-	c.port.update(from, func(r *remote) { r.greeted, r.ahead = time.Now(), ahead })
+	c.port.updateRemote(from, func(r *remote) { r.lastHello, r.clockOffset = time.Now(), ahead })
 	return nil
 }

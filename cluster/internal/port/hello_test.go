@@ -31,7 +31,7 @@ func FuzzHello(f *testing.F) {
 			changed[(int(at)+i)%len(changed)] ^= c
 		}
 		server.remote = 0
-		if err := server.check(changed); (err == nil) != bytes.Equal(changed, hello) {
+		if err := server.verifyHello(changed); (err == nil) != bytes.Equal(changed, hello) {
 			t.Errorf("verifyHello(%x) = %v, want nil exactly if the hello is unchanged", changed, err)
 		}
 	})
@@ -128,10 +128,10 @@ func TestRepeatedHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	hello = append(hello, tag...)
-	if err := first.check(hello); err != nil {
+	if err := first.verifyHello(hello); err != nil {
 		t.Error(err)
 	}
-	if err := second.check(hello); err == nil || !strings.Contains(err.Error(), "Secret") {
+	if err := second.verifyHello(hello); err == nil || !strings.Contains(err.Error(), "Secret") {
 		t.Errorf("verifyHello(replayed) = %v, want an error about the Secret", err)
 	}
 }
@@ -161,14 +161,14 @@ func TestDelayedHello(t *testing.T) {
 				}
 				return &slowConn{c, late / 2}
 			})
-			if err := client.greet(); err != nil {
+			if err := client.readHello(); err != nil {
 				s.Fatal(err)
 			}
 			for from, to := range map[*Port]*Port{a: b, b: a} {
 				sealed := from.sealFor(to.config.Incarnation, nil)
-				_, fresh := to.open(sealed)
-				time.Sleep(maxAge + time.Millisecond)
-				if _, old := to.open(sealed); fresh != nil || old == nil {
+				_, fresh := to.openDatagram(sealed)
+				time.Sleep(maxDatagramAge + time.Millisecond)
+				if _, old := to.openDatagram(sealed); fresh != nil || old == nil {
 					s.Errorf("write %d of end %d is late: a fresh datagram opens: %v, an old datagram: %v", late/2, late%2, fresh, old)
 				}
 			}

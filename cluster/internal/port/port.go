@@ -53,13 +53,13 @@ type Config struct {
 // concurrent use.
 type Port struct {
 	connLimit
-	config    Config
-	opened    time.Time // when Open was called, on the monotonic clock
-	epoch     time.Time // when Open was called, on the wall clock
-	datagrams net.PacketConn
-	keys      []keys      // derived from Secret (first) and AcceptSecrets
-	seal      cipher.AEAD // encrypts outgoing datagrams
-	own       *tls.Config // holds the generated certificate; used if Config.TLS is nil
+	config     Config
+	opened     time.Time // when Open was called, on the monotonic clock
+	epoch      time.Time // when Open was called, on the wall clock
+	datagrams  net.PacketConn
+	keys       []keys      // derived from Secret (first) and AcceptSecrets
+	seal       cipher.AEAD // encrypts outgoing datagrams
+	defaultTLS *tls.Config // holds the generated certificate; used if Config.TLS is nil
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -75,9 +75,9 @@ type Port struct {
 
 // remote is the state that a Port keeps for another replica of the cluster.
 type remote struct {
-	greeted time.Time // when the last hello arrived
-	ahead   int64     // the clock of the replica minus the local clock, in ms; 0 before the first hello
-	tunnel  tunnel
+	lastHello   time.Time // when the last hello arrived
+	clockOffset int64     // the clock of the replica minus the local clock, in ms; 0 before the first hello
+	tunnel      tunnel
 }
 
 // maxRemotes bounds the size of Port.remotes. Beyond maxRemotes a Port forgets all replicas, and
@@ -96,7 +96,7 @@ func Open(c Config) (*Port, error) {
 	}
 	p.seal = p.keys[0].datagramKey(c.Incarnation)
 	var err error
-	p.own, err = newCertificate(p.keys)
+	p.defaultTLS, err = newCertificate(p.keys)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (p *Port) remoteOf(incarnation uint64) remote {
 
 // updateRemote calls change on the state of another replica, with p.mu held. It creates the state
 // if necessary.
-func (p *Port) update(incarnation uint64, change func(*remote)) {
+func (p *Port) updateRemote(incarnation uint64, change func(*remote)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.remotes[incarnation]

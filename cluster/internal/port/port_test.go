@@ -201,7 +201,7 @@ func TestCertificateOfAnotherSecret(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, forger := s.open(1, nil), s.open(2, nil)
 		var err error
-		if forger.own, err = newCertificate([]keys{deriveKeys(theirs, "test"), a.keys[0]}); err != nil {
+		if forger.defaultTLS, err = newCertificate([]keys{deriveKeys(theirs, "test"), a.keys[0]}); err != nil {
 			s.Fatal(err)
 		}
 		if !forger.send(a) {
@@ -243,7 +243,7 @@ func TestAnotherReplicaAtTheAddress(t *testing.T) {
 func TestWrongClock(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, b := s.open(1, nil), s.open(2, nil)
-		a.update(2, func(r *remote) { r.ahead = 120_000 }) // as if the clock of b had been right before
+		a.updateRemote(2, func(r *remote) { r.clockOffset = 120_000 }) // as if the clock of b had been right before
 		if b.send(a) {
 			t.Error("a datagram arrived two minutes late")
 		}
@@ -301,8 +301,8 @@ func TestTunnel(t *testing.T) {
 		}
 		for _, loss := range []float64{0, 1} {
 			s.net.SetLoss(loss)
-			time.Sleep(maxAge)
-			for range 2 * warnAfter {
+			time.Sleep(maxDatagramAge)
+			for range 2 * minTunneledToWarn {
 				b.send(a)
 				tunnel(TunnelBothWays)
 			}
@@ -332,13 +332,13 @@ func TestGossipStreamsAreLimited(t *testing.T) {
 			_ = accepted.SetDeadline(time.Now().Add(time.Second))
 			return io.Copy(io.Discard, accepted)
 		}
-		if read, err := send(compressed, 100); read != 0 || !errors.Is(err, errGossip) {
+		if read, err := send(compressedMsgType, 100); read != 0 || !errors.Is(err, errGossip) {
 			t.Errorf("reading a compressed stream = %d bytes, %v; want 0, errGossip", read, err)
 		}
-		if read, err := send(1, 2*maxGossip); read > maxGossip || !errors.Is(err, errGossip) {
+		if read, err := send(1, 2*maxGossipBytes); read > maxGossipBytes || !errors.Is(err, errGossip) {
 			t.Errorf("reading an oversized stream = %d bytes, %v; want at most maxGossipBytes, errGossip", read, err)
 		}
-		if read, err := send(1, maxGossip-1); read != maxGossip || !errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "timeout") {
+		if read, err := send(1, maxGossipBytes-1); read != maxGossipBytes || !errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "timeout") {
 			t.Errorf("reading the longest valid stream = %d bytes, %v; want maxGossipBytes and a timeout", read, err)
 		}
 	})

@@ -13,11 +13,11 @@ import (
 )
 
 // ProbeResult is the outcome of probing another replica's port.
-type Probed uint8
+type ProbeResult uint8
 
 const (
 	// Unreachable: not even a kernel has answered. The machine is off, or the network is split.
-	Unreachable Probed = iota
+	Unreachable ProbeResult = iota
 	// Closed: the connection was refused or closed, or another process has the port.
 	Closed
 	// Accepted: the kernel has accepted the connection, but the process hasn't answered yet.
@@ -36,7 +36,7 @@ const probeTimeout = 2 * time.Second
 //
 // An accepted connection alone proves nothing: the proxy of a service mesh accepts every
 // connection, and closes it if the replica behind it has crashed.
-func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, dialTimeout time.Duration) Probed {
+func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, dialTimeout time.Duration) ProbeResult {
 	raw, err := p.dialWithin(ctx, address, dialTimeout)
 	switch {
 	case errno.Is(err, syscall.ECONNREFUSED):
@@ -55,7 +55,7 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	c, err := p.connect(ctx, raw, protocolGossip, incarnation)
 	if err == nil {
 		defer c.Close()
-		err = c.greet()
+		err = c.readHello()
 	}
 	switch {
 	case err == nil:

@@ -22,7 +22,7 @@ func clientHello(c *tls.Config) *tls.ClientHelloInfo {
 
 // currentTLS returns the user's configuration for one connection.
 func currentTLS(c *tls.Config, hello *tls.ClientHelloInfo) (_ *tls.Config, err error) {
-	defer recoverUser(&err)
+	defer recoverCallback(&err)
 	if c.GetConfigForClient == nil {
 		return c, nil
 	}
@@ -60,7 +60,7 @@ func strictTLS(c *tls.Config) *tls.Config {
 
 // recoverCallback turns a panic in a Config.TLS callback into an error, because the caller is a
 // goroutine of gRPC.
-func recoverUser(err *error) {
+func recoverCallback(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("cluster: Config.TLS: a callback panicked: %v", p)
 	}
@@ -98,7 +98,7 @@ func Validity(c *tls.Config) (begin, end time.Time, err error) {
 
 // ownChain returns the certificate of the local replica, and then the intermediate certificates.
 func ownChain(c *tls.Config) (chain []*x509.Certificate, err error) {
-	defer recoverUser(&err)
+	defer recoverCallback(&err)
 	var own *tls.Certificate
 	if c.GetCertificate != nil {
 		own, err = c.GetCertificate(clientHello(c))
@@ -123,7 +123,7 @@ func ownChain(c *tls.Config) (chain []*x509.Certificate, err error) {
 
 // checkChain reports why other replicas would reject the certificate of the local replica.
 func checkChain(c *tls.Config) (err error) {
-	defer recoverUser(&err)
+	defer recoverCallback(&err)
 	chain, err := ownChain(c)
 	if err != nil {
 		return err
