@@ -39,7 +39,7 @@ type subject struct {
 func (n *Node) subject(rule *bucket.Rule, key string) subject {
 	s := subject{rule: rule, digest: n.digest(rule, key)}
 	s.overrideKey = s.digest
-	if holder, isSpentKey := spent.Holder(key); isSpentKey {
+	if holder, isSpentKey := spent.ClientKey(key); isSpentKey {
 		key, s.overrideKey = holder, n.digest(rule, holder)
 	}
 	s.exception = exception.Find(rule, key)

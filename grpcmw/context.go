@@ -22,7 +22,7 @@ func decidedOf(p *middleware.Part[*Call]) Decided {
 // with this context. The Decided is zero if no limit has decided the call. FromContext is for
 // handlers, and safe for concurrent use.
 func FromContext(ctx context.Context) (nearest Decided) {
-	if p := middleware.Nearest[*Call](ctx); p != nil {
+	if p := middleware.NearestToDenial[*Call](ctx); p != nil {
 		nearest = decidedOf(p)
 	}
 	return nearest

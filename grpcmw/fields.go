@@ -22,9 +22,9 @@ const (
 )
 
 // rateLimitMetadata returns the metadata that describes the call's limits to the client.
-func (req *request) fields() metadata.MD {
+func (req *request) rateLimitMetadata() metadata.MD {
 	md := metadata.MD{}
-	for p := range req.Shown(nil) {
+	for p := range req.ShownParts(nil) {
 		req.addFields(md, p)
 	}
 	return md
@@ -44,7 +44,7 @@ func (req *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
 // addDenial adds the fields of a denied call, and puts the limit with the longest RetryAfter first.
 func (req *request) addDenial(md metadata.MD, longest *middleware.Part[*Call]) {
 	req.addFields(md, longest)
-	after, known := ratelimitfields.UntilMore(&longest.Decision)
+	after, known := ratelimitfields.UntilMoreTokens(&longest.Decision)
 	if known {
 		md[fieldRetryAfter] = []string{strconv.FormatInt(ratelimitfields.RoundUp(after, time.Second), 10)}
 	}

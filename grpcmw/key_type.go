@@ -31,15 +31,15 @@ type KeyFunc func(*Call) (key string, err error)
 // Key returns f(c).
 func (f KeyFunc) Key(c *Call) (string, error) { return f(c) }
 
-func (f KeyFunc) describe() middleware.Key[*Call] { return middleware.Func(f) }
+func (f KeyFunc) describe() middleware.Key[*Call] { return middleware.KeyFromFunc(f) }
 func (f KeyFunc) apply(_ *Limits, c *limit) error { return setKey(c, f) }
 
-// builtin implements Key for the key functions that this package provides.
-type builtin middleware.Key[*Call]
+// builtinKey implements Key for the key functions that this package provides.
+type builtinKey middleware.Key[*Call]
 
-func (k builtin) Key(c *Call) (string, error)     { return k.Of(c) }
-func (k builtin) describe() middleware.Key[*Call] { return middleware.Key[*Call](k) }
-func (k builtin) apply(_ *Limits, c *limit) error { return setKey(c, k) }
+func (k builtinKey) Key(c *Call) (string, error)     { return k.Of(c) }
+func (k builtinKey) describe() middleware.Key[*Call] { return middleware.Key[*Call](k) }
+func (k builtinKey) apply(_ *Limits, c *limit) error { return setKey(c, k) }
 
 // describe returns key.describe(), or the zero value if key is nil.
 func describe(key Key) middleware.Key[*Call] {

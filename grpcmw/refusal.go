@@ -30,7 +30,7 @@ func (f Refusal) RetryAfter() (time.Duration, bool) {
 	if f.Rule == "" {
 		return 0, false
 	}
-	return ratelimitfields.UntilMore(&f.Decision)
+	return ratelimitfields.UntilMoreTokens(&f.Decision)
 }
 
 // Penalized reports whether a penalty has denied the call, because of too many earlier denials.
@@ -47,7 +47,7 @@ func Refused(f func(*Call, Refusal) error) Option {
 		if f == nil {
 			return errors.New("Refused has no function; remove the option for the default statuses")
 		}
-		if c != &l.base {
+		if c != &l.defaults {
 			return errors.New("Refused applies to all rules; pass it to New, and check Refusal.Rule")
 		}
 		l.service.refused = f

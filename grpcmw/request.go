@@ -35,7 +35,7 @@ func (req *request) admit(limits []middleware.Limit[*Call], c *Call) error {
 	if log := req.limits.service.Log(); log.Enabled(c, slog.LevelDebug) {
 		log.DebugContext(c, "grpcmw: denied", "rule", p.Rule.Name(), "limit", p.Decision.Limit.String(), "method", bounded.Text(c.Method))
 	}
-	fields := req.fields()
+	fields := req.rateLimitMetadata()
 	req.addDenial(fields, p)
 	_ = grpc.SetTrailer(c, fields) // fails only in a test without a server
 	why := Refusal{Decided: decidedOf(p), penalized: denial.Penalized}
@@ -51,13 +51,13 @@ func (req *request) finish(err error, response any) {
 	}
 	code := codeOf(err)
 	req.Settle(middleware.Outcome{Status: int(code), Failed: err != nil, Response: response, Unseen: req.isUnseen(err, code)})
-	req.SettleCost()
+	req.SettleHandlerCost()
 }
 
 // isUnseen reports whether err may differ from the call's real outcome. A client can interrupt a
 // handler, and an outer interceptor can convert a panic or a plain error to any status.
 func (req *request) isUnseen(err error, code codes.Code) bool {
-	if req.Ended() != nil { // not even a success reaches the client
+	if req.ContextErr() != nil { // not even a success reaches the client
 		return true
 	}
 	if err == nil {

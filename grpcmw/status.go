@@ -36,10 +36,10 @@ func undecidedStatus(err error) error {
 	if s, ok := status.FromError(bad.Err); ok && s.Code() != codes.OK {
 		return bad.Err
 	}
-	if bad.ByCost {
+	if bad.FromCostFunc {
 		return status.Error(codes.InvalidArgument, "the cost of the call can't be determined")
 	}
-	return status.Error(codes.InvalidArgument, middleware.WithMissing("the call does not identify its client", err))
+	return status.Error(codes.InvalidArgument, middleware.AppendMissingPart("the call does not identify its client", err))
 }
 
 // deniedStatus returns the status for a denied call.
@@ -50,7 +50,7 @@ func (req *request) deniedStatus(d *middleware.Denial) error {
 		return status.Errorf(codes.InvalidArgument, "the call costs more than the limit %q ever allows, which is %d; the call can never pass, so ask for less", limit, limit.Capacity())
 	}
 	var details []protoadapt.MessageV1
-	if after, known := ratelimitfields.UntilMore(longest); known {
+	if after, known := ratelimitfields.UntilMoreTokens(longest); known {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(after)})
 	}
 	code, text := codes.Unavailable, undecidedText

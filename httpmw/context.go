@@ -19,7 +19,7 @@ type Decided struct {
 // request with this context. The Decided is zero if no limit has decided the request. FromContext
 // is for handlers, and safe for concurrent use.
 func FromContext(ctx context.Context) (nearest Decided) {
-	if p := middleware.Nearest[*http.Request](ctx); p != nil {
+	if p := middleware.NearestToDenial[*http.Request](ctx); p != nil {
 		nearest = Decided{Rule: p.Rule.Name(), Key: p.Key, Decision: p.Decision}
 	}
 	return nearest

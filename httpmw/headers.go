@@ -17,20 +17,20 @@ const (
 
 // headerWriter sets the rate limit headers for several decisions. It writes the list headers once,
 // in flush, because parsing them again for each rule would take longer than the decisions.
-type fields struct {
+type headerWriter struct {
 	responses        *Responses
 	header           http.Header
 	policies, limits ratelimitfields.List // nil until a decision is added
 }
 
 // add sets the fields for a decision. List fields keep the elements of other rules.
-func (f *fields) add(rule *bucket.Rule, d *bucket.Decision) {
+func (f *headerWriter) add(rule *bucket.Rule, d *bucket.Decision) {
 	rs, h := f.responses, f.header
 	if rule.Mode() != bucket.Enforce || d.WouldDeny { // the headers would make clients slow down
 		return
 	}
 	if rs.Expose {
-		expose(h, rs.names())
+		exposeHeaders(h, rs.headerNames())
 	}
 	f.addPolicy(rule)
 	if d.BySlack { // only the key's owner knows how many tokens remain
@@ -38,7 +38,7 @@ func (f *fields) add(rule *bucket.Rule, d *bucket.Decision) {
 	}
 	switch rs.Draft {
 	case Draft11:
-		f.limits = f.orPresent(f.limits, fieldLimit).AddLimit(d)
+		f.limits = f.listOrHeader(f.limits, fieldLimit).AddLimit(d)
 	case Draft6:
 		draft6Fields().set(h, d)
 	}
@@ -48,16 +48,16 @@ func (f *fields) add(rule *bucket.Rule, d *bucket.Decision) {
 	if d.Allowed {
 		return
 	}
-	if more, known := ratelimitfields.UntilMore(d); known {
+	if more, known := ratelimitfields.UntilMoreTokens(d); known {
 		setRetryAfter(h, more, rs.RetryDate)
 	}
 }
 
 // addPolicy adds the limits of a rule to RateLimit-Policy.
-func (f *fields) addPolicy(rule *bucket.Rule) {
+func (f *headerWriter) addPolicy(rule *bucket.Rule) {
 	switch f.responses.Draft {
 	case Draft11:
-		f.policies = f.orPresent(f.policies, fieldPolicy).AddPolicies(rule)
+		f.policies = f.listOrHeader(f.policies, fieldPolicy).AddPolicies(rule)
 	case Draft6:
 		addQuotas(f.header, rule)
 	}
@@ -65,14 +65,14 @@ func (f *fields) addPolicy(rule *bucket.Rule) {
 
 // listOrHeader returns list if it is non-nil. Otherwise it parses the named header, which other
 // layers may have set.
-func (f *fields) orPresent(list ratelimitfields.List, name string) ratelimitfields.List {
+func (f *headerWriter) listOrHeader(list ratelimitfields.List, name string) ratelimitfields.List {
 	if list != nil {
 		return list
 	}
 	return ratelimitfields.Parse(f.header[name]...)
 }
 
-func (f *fields) flush() {
+func (f *headerWriter) flush() {
 	if f.policies != nil {
 		f.header.Set(fieldPolicy, f.policies.String())
 	}
@@ -84,9 +84,9 @@ func (f *fields) flush() {
 // setCount sets a field to a number, unless the name is empty.
 func setCount(h http.Header, name string, n int64) {
 	if name != "" {
-		h.Set(name, ratelimitfields.Count(n))
+		h.Set(name, ratelimitfields.FormatCount(n))
 	}
 }
 
 // ceilSeconds returns d in seconds, rounded up so that a client waits long enough.
-func seconds(d time.Duration) int64 { return ratelimitfields.RoundUp(d, time.Second) }
+func ceilSeconds(d time.Duration) int64 { return ratelimitfields.RoundUp(d, time.Second) }

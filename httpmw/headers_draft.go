@@ -44,7 +44,7 @@ func addQuotas(h http.Header, rule *bucket.Rule) {
 	list := slices.Clip(h[fieldPolicy])
 	others := ", " + strings.Join(list, ", ") + ", "
 	for _, l := range rule.Limits() {
-		if quota := ratelimitfields.Quota(l); !strings.Contains(others, ", "+quota+", ") {
+		if quota := ratelimitfields.FormatQuota(l); !strings.Contains(others, ", "+quota+", ") {
 			list = append(list, quota)
 		}
 	}
@@ -69,7 +69,7 @@ func XRateLimit() XFields {
 
 // set sets the fields, unless the fields already show a limit with fewer tokens left.
 func (x XFields) set(h http.Header, d *bucket.Decision) {
-	if i := nearestLine(h.Values(x.Remaining), d); i >= 0 {
+	if i := lowestRemainingLine(h.Values(x.Remaining), d); i >= 0 {
 		keepLine(h, i, x.Limit, x.Remaining, x.Reset)
 		return
 	}
@@ -81,15 +81,15 @@ func (x XFields) set(h http.Header, d *bucket.Decision) {
 		return
 	}
 	if x.Delta {
-		setCount(h, x.Reset, seconds(reset))
+		setCount(h, x.Reset, ceilSeconds(reset))
 	} else {
-		setCount(h, x.Reset, unixSeconds(reset))
+		setCount(h, x.Reset, unixSecondsAfter(reset))
 	}
 }
 
 // lowestRemainingLine returns the index of the header line with the fewest remaining tokens. It
 // returns -1 if d should replace all lines: d is a denial, or no line has fewer tokens than d.
-func nearestLine(lines []string, d *bucket.Decision) int {
+func lowestRemainingLine(lines []string, d *bucket.Decision) int {
 	nearest, fewest := -1, d.Remaining
 	for i, line := range lines {
 		if n, err := strconv.ParseInt(line, 10, 64); err == nil && d.Allowed && n < fewest {
@@ -121,11 +121,11 @@ func untilReset(d *bucket.Decision) (reset time.Duration, known bool) {
 }
 
 // unixSecondsAfter returns the Unix time of now plus d, rounded up to a second.
-func unixSeconds(d time.Duration) int64 {
+func unixSecondsAfter(d time.Duration) int64 {
 	now := time.Now()
 	s := now.Unix() + int64(d/time.Second)
 	if rest := time.Duration(now.Nanosecond()) + d%time.Second; rest > 0 {
-		s += seconds(rest)
+		s += ceilSeconds(rest)
 	}
 	return s
 }

@@ -13,29 +13,29 @@ import (
 // setRetryAfter sets Retry-After (RFC 9110, section 10.2.3) to the time after wait, rounded up, in
 // seconds or as a date. If the header already holds a later time, it is left unchanged.
 func setRetryAfter(h http.Header, wait time.Duration, asDate bool) {
-	if present := h[fieldRetryAfter]; len(present) > 0 && isLater(present[0], wait) {
+	if current := h[fieldRetryAfter]; len(current) > 0 && isLater(current[0], wait) {
 		return
 	}
 	if asDate {
-		h.Set(fieldRetryAfter, time.Unix(unixSeconds(wait), 0).UTC().Format(http.TimeFormat))
+		h.Set(fieldRetryAfter, time.Unix(unixSecondsAfter(wait), 0).UTC().Format(http.TimeFormat))
 	} else {
-		setCount(h, fieldRetryAfter, seconds(wait))
+		setCount(h, fieldRetryAfter, ceilSeconds(wait))
 	}
 }
 
 // isLater reports whether a Retry-After value is valid and more than d in the future.
 func isLater(value string, d time.Duration) bool {
 	if s, err := strconv.ParseUint(value, 10, 63); err == nil {
-		return int64(s) > seconds(d)
+		return int64(s) > ceilSeconds(d)
 	}
 	at, err := http.ParseTime(value)
-	return err == nil && at.Unix() > unixSeconds(d)
+	return err == nil && at.Unix() > unixSecondsAfter(d)
 }
 
 const fieldExpose = "Access-Control-Expose-Headers"
 
-// expose adds names to the fields that a script from another origin may read.
-func expose(h http.Header, names []string) {
+// exposeHeaders adds names to the fields that a script from another origin may read.
+func exposeHeaders(h http.Header, names []string) {
 	list := slices.Clip(h[fieldExpose])
 	others := strings.Join(list, ", ")
 	for _, name := range names {
@@ -58,7 +58,7 @@ func containsName(list, name string) bool {
 }
 
 // headerNames returns the names of all rate limit headers that a response may carry.
-func (rs *Responses) names() []string {
+func (rs *Responses) headerNames() []string {
 	names := []string{fieldRetryAfter}
 	switch rs.Draft {
 	case Draft11:

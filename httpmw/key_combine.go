@@ -14,7 +14,7 @@ import (
 // inside a part. Keys of more than 256 bytes are replaced by a digest. All panics if it is given no
 // functions or a nil function.
 func All(keys ...Key) Key {
-	return builtin(middleware.All(mustKeys("All", keys...)...))
+	return builtinKey(middleware.All(mustKeys("All", keys...)...))
 }
 
 // FirstOf uses the first function that has a key for the request. So there are several ways to
@@ -32,13 +32,13 @@ func All(keys ...Key) Key {
 // address into the X-User header doesn't reach the bucket of that address. Keys of more than 256
 // bytes are replaced by a digest. FirstOf panics if it is given no functions or a nil function.
 func FirstOf(keys ...Key) Key {
-	return builtin(middleware.FirstOf((*http.Request).Context, mustKeys("FirstOf", keys...)...))
+	return builtinKey(middleware.FirstOf((*http.Request).Context, mustKeys("FirstOf", keys...)...))
 }
 
 // Exempt exempts every request from the limit by returning [ErrExempt]. Use it as the last argument
 // of [FirstOf].
 func Exempt() Key {
-	return builtin(middleware.Exempt[*http.Request]())
+	return builtinKey(middleware.Exempt[*http.Request]())
 }
 
 // Hashed counts by a digest of the key: the first 128 bits of SHA-256, in hexadecimal. Use Hashed
@@ -50,14 +50,14 @@ func Exempt() Key {
 // Authorization. Other credentials have several spellings if the service decodes them before the
 // check, for example from base64 or hexadecimal. Count by the verified user then.
 func Hashed(key Key) Key {
-	return builtin(middleware.Hashed(mustKeys("Hashed", key)[0]))
+	return builtinKey(middleware.Hashed(mustKeys("Hashed", key)[0]))
 }
 
 // IgnoreCase gives one bucket to all spellings of a key that differ only in case, or in white space
 // at the ends: "alice", "Alice" and "ALICE ". Use it for names and e-mail addresses that the
 // service compares in this way, and inside of [Hashed]. IgnoreCase panics if key is nil.
 func IgnoreCase(key Key) Key {
-	return builtin(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
+	return builtinKey(middleware.IgnoreCase(mustKeys("IgnoreCase", key)[0]))
 }
 
 // Normalize counts by the result of applying f to the key. Pass the function that the service uses
@@ -68,5 +68,5 @@ func Normalize(key Key, f func(string) string) Key {
 	if f == nil {
 		panic("httpmw: Normalize needs a function")
 	}
-	return builtin(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
+	return builtinKey(middleware.Map("normalized", mustKeys("Normalize", key)[0], f))
 }

@@ -32,15 +32,15 @@ type KeyFunc func(*http.Request) (key string, err error)
 // Key returns f(r).
 func (f KeyFunc) Key(r *http.Request) (string, error) { return f(r) }
 
-func (f KeyFunc) describe() middleware.Key[*http.Request] { return middleware.Func(f) }
+func (f KeyFunc) describe() middleware.Key[*http.Request] { return middleware.KeyFromFunc(f) }
 func (f KeyFunc) apply(_ *Limits, c *limit) error         { return setKey(c, f) }
 
-// builtin implements Key for the key functions that this package provides.
-type builtin middleware.Key[*http.Request]
+// builtinKey implements Key for the key functions that this package provides.
+type builtinKey middleware.Key[*http.Request]
 
-func (k builtin) Key(r *http.Request) (string, error)     { return k.Of(r) }
-func (k builtin) describe() middleware.Key[*http.Request] { return middleware.Key[*http.Request](k) }
-func (k builtin) apply(_ *Limits, c *limit) error         { return setKey(c, k) }
+func (k builtinKey) Key(r *http.Request) (string, error)     { return k.Of(r) }
+func (k builtinKey) describe() middleware.Key[*http.Request] { return middleware.Key[*http.Request](k) }
+func (k builtinKey) apply(_ *Limits, c *limit) error         { return setKey(c, k) }
 
 // describe returns key.describe(), or the zero value if key is nil.
 func describe(key Key) middleware.Key[*http.Request] {

@@ -45,7 +45,7 @@ func checkPattern(mux *http.ServeMux, pattern string) error {
 	path = samplePath("/" + path)
 	var served []string
 	for _, m := range []string{method, "ANY", http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
-		for _, p := range []string{path, path + sample} { // "/a/" may be hidden by "/a/{$}"
+		for _, p := range []string{path, path + sampleSegment} { // "/a/" may be hidden by "/a/{$}"
 			_, got := mux.Handler(&http.Request{Method: m, Host: host, URL: &url.URL{Path: p}})
 			if got == pattern {
 				return nil
@@ -62,7 +62,7 @@ func checkPattern(mux *http.ServeMux, pattern string) error {
 }
 
 // sampleSegment is a path segment that no real pattern contains literally.
-const sample = "shoal-sample-7b0c"
+const sampleSegment = "shoal-sample-7b0c"
 
 // samplePath fills in the wildcards of a pattern's path, so that the result matches the pattern.
 func samplePath(path string) string {
@@ -72,7 +72,7 @@ func samplePath(path string) string {
 		case s == "{$}":
 			segments[i] = ""
 		case strings.HasPrefix(s, "{"):
-			segments[i] = sample
+			segments[i] = sampleSegment
 		}
 	}
 	return strings.Join(segments, "/")

@@ -63,7 +63,7 @@ func (rs Responses) inherit(base Responses) Responses {
 	if rs.Refused != nil {
 		return rs
 	}
-	if !rs.shapesBody() {
+	if !rs.customizesBody() {
 		rs.Refused = base.Refused
 	}
 	if rs.Message == nil {
@@ -73,7 +73,7 @@ func (rs Responses) inherit(base Responses) Responses {
 	return rs
 }
 
-func (rs Responses) shapesBody() bool { return rs.Message != nil || rs.ByAccept }
+func (rs Responses) customizesBody() bool { return rs.Message != nil || rs.ByAccept }
 
 // SetHeaders sets the same headers as [Limits.Wrap], for a handler that calls Take itself:
 // RateLimit, RateLimit-Policy, and Retry-After for a denial. Fields for decisions under other rules
@@ -84,7 +84,7 @@ func SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
 
 // SetHeaders does the same as the function SetHeaders, in the form that rs describes.
 func (rs Responses) SetHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
-	f := fields{responses: &rs, header: h}
+	f := headerWriter{responses: &rs, header: h}
 	f.add(rule, &d)
 	f.flush()
 }
@@ -94,7 +94,7 @@ func (rs *Responses) validate() error {
 	if rs.Draft > NoDraft {
 		errs = append(errs, fmt.Errorf("Responses.Draft is %d; choose Draft11, Draft6 or NoDraft", rs.Draft))
 	}
-	if rs.Refused != nil && rs.shapesBody() {
+	if rs.Refused != nil && rs.customizesBody() {
 		errs = append(errs, errors.New("Responses.Refused would never use Message or ByAccept; remove one or the other"))
 	}
 	return errors.Join(append(errs, rs.X.validate())...)

@@ -32,7 +32,7 @@ func (f Refusal) RetryAfter() (time.Duration, bool) {
 	if f.Rule == "" {
 		return 0, false
 	}
-	return ratelimitfields.UntilMore(&f.Decision)
+	return ratelimitfields.UntilMoreTokens(&f.Decision)
 }
 
 // Penalized reports whether a penalty has denied the request, because of too many earlier denials.
@@ -53,7 +53,7 @@ func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.D
 	case d.Impossible:
 		why.Status = http.StatusBadRequest // clients would repeat a 429 forever, and only a smaller request can pass
 	}
-	req.setFields(w.Header(), d)
+	req.setHeaders(w.Header(), d)
 	if d.Impossible {
 		w.Header().Del("Retry-After") // another limit may have set it, but waiting can't help
 	}
@@ -86,5 +86,5 @@ func (req *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) 
 		p.writeRPC(w, r, protocol, why)
 		return
 	}
-	p.write(w, rs.form(r))
+	p.write(w, rs.negotiateFormat(r))
 }

@@ -7,40 +7,40 @@ import (
 )
 
 // bodyFormat is the format of a refusal's body.
-type form int
+type bodyFormat int
 
 // The body formats, in order of preference.
 const (
-	formProblem form = iota
-	formHTML
-	formText
+	formatProblem bodyFormat = iota
+	formatHTML
+	formatText
 )
 
 var contentTypes = [...]string{
-	formProblem: "application/problem+json",
-	formHTML:    "text/html; charset=utf-8",
-	formText:    "text/plain; charset=utf-8",
+	formatProblem: "application/problem+json",
+	formatHTML:    "text/html; charset=utf-8",
+	formatText:    "text/plain; charset=utf-8",
 }
 
 // mediaRanges lists the media ranges that match each format, the most specific first (RFC 9110,
 // section 12.5.1).
 var mediaRanges = [...][4]string{
-	formProblem: {"application/problem+json", "application/json", "application/*", "*/*"},
-	formHTML:    {"text/html", "application/xhtml+xml", "text/*", "*/*"},
-	formText:    {"text/plain", "text/plain", "text/*", "*/*"},
+	formatProblem: {"application/problem+json", "application/json", "application/*", "*/*"},
+	formatHTML:    {"text/html", "application/xhtml+xml", "text/*", "*/*"},
+	formatText:    {"text/plain", "text/plain", "text/*", "*/*"},
 }
 
 // negotiateFormat returns the format with the highest weight in the request's Accept header. Ties
 // go to the earlier format. Without ByAccept, or if nothing matches, it returns formatProblem.
-func (rs *Responses) form(r *http.Request) form {
-	best := formProblem
+func (rs *Responses) negotiateFormat(r *http.Request) bodyFormat {
+	best := formatProblem
 	if !rs.ByAccept {
 		return best
 	}
-	accepted := acceptedForms(r.Header["Accept"])
+	accepted := parseAccept(r.Header["Accept"])
 	for f := range accepted {
 		if accepted[f].weight > accepted[best].weight {
-			best = form(f)
+			best = bodyFormat(f)
 		}
 	}
 	return best
@@ -48,26 +48,26 @@ func (rs *Responses) form(r *http.Request) form {
 
 // acceptance is a client's preference for one format, from its Accept header.
 type acceptance struct {
-	weight int // q value, in thousandths
-	rank   int // specificity of the matching media range, up to 4; 0 if none matched
+	weight      int // q value, in thousandths
+	specificity int // specificity of the matching media range, up to 4; 0 if none matched
 }
 
 // parseAccept parses the lines of an Accept header. For each format, the most specific media range
 // applies. Parameters other than q and malformed elements are ignored. It avoids allocations, since
 // a client can send a long header.
-func acceptedForms(lines []string) (accepted [len(mediaRanges)]acceptance) {
+func parseAccept(lines []string) (accepted [len(mediaRanges)]acceptance) {
 	for _, line := range lines {
 		for element := range strings.SplitSeq(line, ",") {
 			media, params, _ := strings.Cut(element, ";")
 			media = strings.TrimSpace(media)
 			for f := range accepted {
 				for i, name := range mediaRanges[f] {
-					a := acceptance{rank: len(mediaRanges[f]) - i}
-					if !strings.EqualFold(media, name) || a.rank < accepted[f].rank {
+					a := acceptance{specificity: len(mediaRanges[f]) - i}
+					if !strings.EqualFold(media, name) || a.specificity < accepted[f].specificity {
 						continue
 					}
 					a.weight = weightOf(params)
-					if a.rank > accepted[f].rank || a.weight > accepted[f].weight {
+					if a.specificity > accepted[f].specificity || a.weight > accepted[f].weight {
 						accepted[f] = a
 					}
 				}

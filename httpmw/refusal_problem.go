@@ -47,7 +47,7 @@ func newProblem(why Refusal) problem {
 	case middleware.IsCostError(why.Err):
 		p.Detail = "the cost of the request can't be determined"
 	default:
-		p.Detail = middleware.WithMissing("the request does not identify its client", why.Err)
+		p.Detail = middleware.AppendMissingPart("the request does not identify its client", why.Err)
 	}
 	return p
 }
@@ -66,7 +66,7 @@ func (p *problem) hideLimits(why Refusal) {
 
 // write sends the problem as an uncacheable response. The response quotes nothing from the request,
 // so a client can't inflate it.
-func (p problem) write(w http.ResponseWriter, f form) {
+func (p problem) write(w http.ResponseWriter, f bodyFormat) {
 	body := p.body(f)
 	h := w.Header()
 	h.Set("Content-Type", contentTypes[f])
@@ -77,16 +77,16 @@ func (p problem) write(w http.ResponseWriter, f form) {
 	_, _ = w.Write(body) // fails if the client has gone
 }
 
-func (p problem) body(f form) []byte {
+func (p problem) body(f bodyFormat) []byte {
 	text := p.Detail
 	if text == "" {
 		text = p.Title
 	}
 	switch f {
-	case formHTML:
+	case formatHTML:
 		status := http.StatusText(p.Status)
 		return fmt.Appendf(nil, "<!doctype html>\n<html lang=en>\n<title>%d %s</title>\n<h1>%s</h1>\n<p>%s</p>\n", p.Status, status, status, html.EscapeString(text))
-	case formText:
+	case formatText:
 		return []byte(text + "\n")
 	}
 	body, err := json.Marshal(p)

@@ -15,15 +15,15 @@ type request struct {
 	limits *Limits
 	inner  *http.Request // request copy with this context, for key functions and the handler
 
-	isStatusAtEnd bool // an RPC response has begun, and its real status follows the body
-	heldStatus    int  // written status that an outer layer may still replace, or 0
+	isStatusAtEnd   bool // an RPC response has begun, and its real status follows the body
+	tentativeStatus int  // written status that an outer layer may still replace, or 0
 }
 
 // admit charges the request, and reports whether it may proceed. If not, admit writes the refusal.
 func (req *request) admit(w http.ResponseWriter, r *http.Request) bool {
 	req.inner = r.WithContext(req)
 	denial, err := req.Admit(r.Context(), req.limits.service, req.limits.limits, req.inner)
-	passBackBody(r, req.inner)
+	copyBackBody(r, req.inner)
 	switch {
 	case err != nil:
 		req.refuse(w, r, Refusal{Status: statusOf(err), Err: err})
@@ -55,8 +55,8 @@ func (req *request) serve(w http.ResponseWriter, r *http.Request, next http.Hand
 	defer req.release(response) // runs even if the CostAfter callback panics
 	defer func() {
 		req.end(response, returned)
-		req.SettleCost()
-		passBack(r, req.inner)
+		req.SettleHandlerCost()
+		copyBack(r, req.inner)
 	}()
 	next.ServeHTTP(response.writer(), req.inner)
 	returned = true
@@ -70,11 +70,11 @@ func (req *request) beginResponse(w http.ResponseWriter, status int) {
 	case status == http.StatusOK && protocolOf(h) != plainHTTP:
 		req.isStatusAtEnd = true
 	case req.mayBeReplaced(w):
-		req.heldStatus = status
+		req.tentativeStatus = status
 	default:
 		req.Settle(req.outcome(status, h))
 	}
-	req.setFields(h, nil)
+	req.setHeaders(h, nil)
 }
 
 // mayBeReplaced reports whether w may hold the response back, and send another at the deadline, as
@@ -90,36 +90,36 @@ func (req *request) mayBeReplaced(w http.ResponseWriter) bool {
 	return !canSend
 }
 
-// hijacked is called in place of beginResponse when the handler takes over the connection.
-func (req *request) hijacked(h http.Header) {
+// onHijack is called in place of beginResponse when the handler takes over the connection.
+func (req *request) onHijack(h http.Header) {
 	req.WarnUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
-	req.Settle(unseen(http.StatusSwitchingProtocols, h))
+	req.Settle(unseenOutcome(http.StatusSwitchingProtocols, h))
 }
 
 // end settles any remaining charges after the handler returns or panics.
 func (req *request) end(w *response, returned bool) {
 	h := w.Header()
 	switch {
-	case w.committed && !req.isOutcomeOpen():
+	case w.committed && !req.isSettlementDeferred():
 		return
 	case !returned:
-		req.Settle(unseen(http.StatusInternalServerError, h))
-	case req.heldStatus != 0:
-		req.Settle(req.outcome(req.heldStatus, h))
+		req.Settle(unseenOutcome(http.StatusInternalServerError, h))
+	case req.tentativeStatus != 0:
+		req.Settle(req.outcome(req.tentativeStatus, h))
 	case req.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
 		req.Settle(req.rpcOutcome(h))
 	default:
 		req.WarnUnseen("the handler has written no response. Let it call WriteHeader; if a router writes the response later, put the limit around the router; " + fiberRemedy)
-		req.Settle(unseen(http.StatusOK, h))
+		req.Settle(unseenOutcome(http.StatusOK, h))
 	}
 	if !w.committed {
-		req.setFields(h, nil)
+		req.setHeaders(h, nil)
 	}
 }
 
 // isSettlementDeferred reports whether beginResponse postponed settling the charges until the
 // handler returns.
-func (req *request) isOutcomeOpen() bool { return req.isStatusAtEnd || req.heldStatus != 0 }
+func (req *request) isSettlementDeferred() bool { return req.isStatusAtEnd || req.tentativeStatus != 0 }
 
 // statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
 const statusClientClosed = 499
@@ -130,7 +130,7 @@ const statusClientClosed = 499
 // reaches the client.
 func (req *request) outcome(status int, h http.Header) middleware.Outcome {
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
-	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || req.Ended() != nil}
+	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || req.ContextErr() != nil}
 }
 
 // rpcOutcome returns the outcome of a call of gRPC or Connect whose handler has returned.
@@ -138,13 +138,13 @@ func (req *request) rpcOutcome(h http.Header) middleware.Outcome {
 	status, ok := grpcStatus(h)
 	if !ok {
 		req.WarnUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
-		return unseen(http.StatusOK, h)
+		return unseenOutcome(http.StatusOK, h)
 	}
 	return req.outcome(status, h)
 }
 
 // unseenOutcome returns an Outcome whose status is assumed rather than observed.
-func unseen(status int, h http.Header) middleware.Outcome {
+func unseenOutcome(status int, h http.Header) middleware.Outcome {
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: true}
 }
 
@@ -155,17 +155,17 @@ func (req *request) release(w *response) {
 	// Fiber's middleware adaptor calls the real handler only after the middleware returns without a
 	// response. There is no reliable signal for the end of such a request, so warn and release the
 	// slots now rather than leak them.
-	_, isFastHTTP := req.Outermost().(interface{ SetUserValue(key, value any) })
+	_, isFastHTTP := req.OutermostContext().(interface{ SetUserValue(key, value any) })
 	if isFastHTTP && !w.committed {
 		req.WarnEarlyRelease(fiberRemedy)
 	}
 	req.Release()
 }
 
-// setFields sets the header fields for all decisions. denial is nil for an admitted request.
-func (req *request) setFields(h http.Header, denial *middleware.Denial) {
-	f := fields{responses: &req.limits.responses, header: h}
-	for p := range req.Shown(denial) {
+// setHeaders sets the header fields for all decisions. denial is nil for an admitted request.
+func (req *request) setHeaders(h http.Header, denial *middleware.Denial) {
+	f := headerWriter{responses: &req.limits.responses, header: h}
+	for p := range req.ShownParts(denial) {
 		f.add(req.InForce(p), p.State())
 	}
 	f.flush()
@@ -173,7 +173,7 @@ func (req *request) setFields(h http.Header, denial *middleware.Denial) {
 
 // copyBack copies to r the fields that the handler set on inner. An outer logger needs the pattern,
 // and http.Server needs the multipart form to remove its temporary files.
-func passBack(r, inner *http.Request) {
+func copyBack(r, inner *http.Request) {
 	if inner.Pattern != r.Pattern {
 		r.Pattern = inner.Pattern
 	}
@@ -185,7 +185,7 @@ func passBack(r, inner *http.Request) {
 // copyBackBody copies the parsed form or the replaced body from inner to r, so that r stays usable
 // after a key function consumed the body. It writes to r only after a change, because other
 // goroutines may read r.
-func passBackBody(r, inner *http.Request) {
+func copyBackBody(r, inner *http.Request) {
 	parsedForm := r.PostForm == nil && inner.PostForm != nil
 	if parsedForm || r.MultipartForm != inner.MultipartForm {
 		r.Form, r.PostForm, r.MultipartForm = inner.Form, inner.PostForm, inner.MultipartForm

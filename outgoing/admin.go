@@ -8,13 +8,13 @@ import (
 
 // register returns a copy of l whose rules are exempt from the kill switch. It also adds the rules
 // to the catalog, so that an operator can override each by name on the admin page.
-func (l limits) registered() limits {
+func (l limits) register() limits {
 	register := func(rule *bucket.Rule) *bucket.Rule {
 		if rule == nil || rule.Name() == "" { // the limiter returns an error for the zero Rule
 			return rule
 		}
 		rule = killswitch.Outgoing(rule)
-		catalog.Add(l.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: providerKey()})
+		catalog.Add(l.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: providerKeySource()})
 		return rule
 	}
 	l.rule, l.requests, l.concurrent = register(l.rule), register(l.requests), register(l.concurrent)
@@ -23,7 +23,7 @@ func (l limits) registered() limits {
 
 // providerKeySource describes the key of outgoing calls, so that an operator can look up a provider
 // on the admin page.
-func providerKey() catalog.Source {
+func providerKeySource() catalog.Source {
 	const field = "provider"
 	key := func(v catalog.Values) (string, error) { return v[field], nil }
 	return catalog.Source{Text: field, Fields: []string{field}, Key: key}

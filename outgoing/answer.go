@@ -12,7 +12,7 @@ type answer struct {
 type outcome int
 
 const (
-	worked   outcome = iota // the provider did the work, or may have: all charges stay
-	rejected                // the provider answered without doing the work: see refundsFailures
-	unsent                  // there was no connection to the provider: all charges are refunded
+	processed outcome = iota // the provider did the work, or may have: all charges stay
+	rejected                 // the provider answered without doing the work: see refundsFailures
+	unsent                   // there was no connection to the provider: all charges are refunded
 )

@@ -21,16 +21,16 @@ func (c *call) charge(ctx context.Context) error {
 	if !c.areRequestsScarcer(ctx) {
 		return c.chargeTokensFirst(ctx)
 	}
-	if err := c.waitAsRequest(ctx); err != nil {
+	if err := c.waitForRequestTurn(ctx); err != nil {
 		return err
 	}
 	if !passesNow(c.peek(ctx, c.rule, c.cost)) { // costlier calls have taken the tokens meanwhile
-		c.refund(ctx, c.turn)
+		c.refund(ctx, c.requestReceipt)
 		return c.chargeTokensFirst(ctx)
 	}
 	err := c.waitForTokens(ctx)
 	if err != nil {
-		c.refund(ctx, c.turn)
+		c.refund(ctx, c.requestReceipt)
 	}
 	return err
 }
@@ -39,9 +39,9 @@ func (c *call) chargeTokensFirst(ctx context.Context) error {
 	if err := c.waitForTokens(ctx); err != nil {
 		return err
 	}
-	err := c.waitAsRequest(ctx)
+	err := c.waitForRequestTurn(ctx)
 	if err != nil {
-		c.refund(ctx, c.receipt)
+		c.refund(ctx, c.tokenReceipt)
 	}
 	return err
 }
@@ -79,12 +79,12 @@ func estimateCalls(d bucket.Decision, cost int64, left time.Duration) float64 {
 }
 
 func (c *call) waitForTokens(ctx context.Context) (err error) {
-	c.receipt, err = c.wait(ctx, c.rule, c.cost)
+	c.tokenReceipt, err = c.wait(ctx, c.rule, c.cost)
 	return err
 }
 
-func (c *call) waitAsRequest(ctx context.Context) (err error) {
-	c.turn, err = c.wait(ctx, c.requests, 1)
+func (c *call) waitForRequestTurn(ctx context.Context) (err error) {
+	c.requestReceipt, err = c.wait(ctx, c.requests, 1)
 	return err
 }
 

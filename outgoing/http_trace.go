@@ -10,25 +10,25 @@ import (
 
 // connectionTrace records whether a request obtained a connection. The request's error doesn't
 // always show that: a timeout looks the same while connecting and while the provider works.
-type connectionTrace struct{ sought, got atomic.Bool }
+type connectionTrace struct{ connRequested, connObtained atomic.Bool }
 
 // attach returns a copy of r that reports to t.
 func (t *connectionTrace) attach(r *http.Request) *http.Request {
 	return r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
-		GetConn: func(string) { t.sought.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { t.got.Store(true) },
+		GetConn: func(string) { t.connRequested.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { t.connObtained.Store(true) },
 	}))
 }
 
 // outcome returns the outcome of a request that has failed with err.
 func (t *connectionTrace) outcome(err error) outcome {
 	switch {
-	case t.got.Load():
-		return worked
-	case t.sought.Load(), isDialError(err): // not every RoundTripper reports to a trace
+	case t.connObtained.Load():
+		return processed
+	case t.connRequested.Load(), isDialError(err): // not every RoundTripper reports to a trace
 		return unsent
 	}
-	return worked
+	return processed
 }
 
 func isDialError(err error) bool {

@@ -12,14 +12,14 @@ const maxPauses = 1024
 
 // pauseTable holds the pauses that a key's owner may not know of, because the Block call is in
 // flight or failed. The zero value is ready for use.
-type pauses struct {
+type pauseTable struct {
 	mu   sync.Mutex
 	ends map[string]time.Time // end of each key's pause
 }
 
 // add records that key is paused until end, unless it is already paused for longer. Call remove
 // once the key's owner has confirmed the pause.
-func (p *pauses) add(key string, end time.Time) (remove func()) {
+func (p *pauseTable) add(key string, end time.Time) (remove func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ends == nil {
@@ -44,7 +44,7 @@ func (p *pauses) add(key string, end time.Time) (remove func()) {
 }
 
 // end returns when the key's pause ends, possibly in the past, or the zero Time if there is none.
-func (p *pauses) end(key string) time.Time {
+func (p *pauseTable) end(key string) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.ends[key]

@@ -9,7 +9,7 @@ import (
 
 func TestPausesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p pauses
+		var p pauseTable
 		for i := range 2 * maxPauses {
 			p.add(fmt.Sprint(i), time.Now().Add(time.Minute))
 		}

@@ -36,7 +36,7 @@ import (
 // until the bytes come or the request's context ends.
 func RetryAfter(r *http.Response) time.Duration {
 	if mayBeRefusal(r) || isFromGitHub(r) {
-		if d := retryAfterField(r.Header); d > 0 {
+		if d := parseRetryAfter(r.Header); d > 0 {
 			return d
 		}
 	}
@@ -59,11 +59,11 @@ func RetryAfter(r *http.Response) time.Duration {
 func untilReset(r *http.Response) time.Duration {
 	// Prefer RateLimit, because the older headers often give the time until all tokens are back.
 	if r.Header.Get("RateLimit") != "" {
-		return max(rateLimitField(r.Header), rateLimitDictionary(r.Header))
+		return max(parseRateLimitList(r.Header), parseRateLimitDictionary(r.Header))
 	}
 	return max(
-		resetField(r, "X-RateLimit-"), resetField(r, "X-Rate-Limit-"), resetField(r, "RateLimit-"),
-		refillField(r, "Requests"), refillField(r, "Tokens"),
+		parseReset(r, "X-RateLimit-"), parseReset(r, "X-Rate-Limit-"), parseReset(r, "RateLimit-"),
+		parseOpenAIReset(r, "Requests"), parseOpenAIReset(r, "Tokens"),
 	)
 }
 
@@ -79,22 +79,22 @@ func mayBeRefusal(r *http.Response) bool {
 }
 
 // parseRetryAfter returns the time in Retry-After-Ms or Retry-After, or 0.
-func retryAfterField(h http.Header) time.Duration {
+func parseRetryAfter(h http.Header) time.Duration {
 	if ms, ok := parseNumber(h.Get("Retry-After-Ms")); ok {
-		return seconds(ms / 1000)
+		return pauseFromSeconds(ms / 1000)
 	}
 	value := strings.TrimSpace(h.Get("Retry-After"))
 	if s, ok := parseNumber(value); ok {
-		return until(s, h)
+		return delayFromNumber(s, h)
 	}
 	if end, err := http.ParseTime(value); err == nil {
-		return seconds(end.Sub(providerTime(h)).Seconds())
+		return pauseFromSeconds(end.Sub(providerTime(h)).Seconds())
 	}
 	return 0
 }
 
 // parseReset returns the time in the header prefix+"Reset" if no tokens remain, or else 0.
-func resetField(r *http.Response, prefix string) time.Duration {
+func parseReset(r *http.Response, prefix string) time.Duration {
 	h := r.Header
 	isUsedUp := r.StatusCode == http.StatusTooManyRequests
 	if remaining, ok := parseNumber(h.Get(prefix + "Remaining")); ok {
@@ -107,26 +107,26 @@ func resetField(r *http.Response, prefix string) time.Duration {
 	if !ok {
 		return 0
 	}
-	return until(reset, h)
+	return delayFromNumber(reset, h)
 }
 
 // delayFromNumber converts reset to a delay. reset is a number of seconds, or a Unix time in
 // seconds or milliseconds.
-func until(reset float64, h http.Header) time.Duration {
+func delayFromNumber(reset float64, h http.Header) time.Duration {
 	// No provider asks for a pause of 30 years, so the magnitude identifies the format.
 	now := float64(providerTime(h).UnixMilli()) / 1000
 	switch {
 	case reset > 9e11:
-		return seconds(reset/1000 - now)
+		return pauseFromSeconds(reset/1000 - now)
 	case reset > 9e8:
-		return seconds(reset - now)
+		return pauseFromSeconds(reset - now)
 	}
-	return seconds(reset)
+	return pauseFromSeconds(reset)
 }
 
 // parseOpenAIReset returns the time until OpenAI's limit on unit ("Requests" or "Tokens") is
 // refilled, or 0 if that limit isn't exhausted.
-func refillField(r *http.Response, unit string) time.Duration {
+func parseOpenAIReset(r *http.Response, unit string) time.Duration {
 	if r.StatusCode != http.StatusTooManyRequests || r.Header.Get("X-RateLimit-Remaining-"+unit) != "0" {
 		return 0
 	}
@@ -134,7 +134,7 @@ func refillField(r *http.Response, unit string) time.Duration {
 	if err != nil {
 		return 0
 	}
-	return seconds(d.Seconds())
+	return pauseFromSeconds(d.Seconds())
 }
 
 // providerTime returns the time of a response by the provider's clock, which may differ from ours.
@@ -146,16 +146,16 @@ func providerTime(h http.Header) time.Time {
 }
 
 // quotedString matches a string in a structured field (RFC 9651, section 3.3.3).
-var quoted = regexp.MustCompile(`"(?:\\.|[^"\\])*"`)
+var quotedString = regexp.MustCompile(`"(?:\\.|[^"\\])*"`)
 
 // parseRateLimitList returns the longest wait among the exhausted limits in the RateLimit header,
 // or 0 if none is exhausted.
-func rateLimitField(h http.Header) (longest time.Duration) {
-	list := quoted.ReplaceAllLiteralString(strings.Join(h.Values("RateLimit"), ","), "")
+func parseRateLimitList(h http.Header) (longest time.Duration) {
+	list := quotedString.ReplaceAllLiteralString(strings.Join(h.Values("RateLimit"), ","), "")
 	for limit := range strings.SplitSeq(list, ",") {
 		parameters := parsePairs(limit, ";")
 		if s, ok := parseNumber(parameters["t"]); ok && parameters["r"] == "0" {
-			longest = max(longest, seconds(s))
+			longest = max(longest, pauseFromSeconds(s))
 		}
 	}
 	return longest
@@ -163,10 +163,10 @@ func rateLimitField(h http.Header) (longest time.Duration) {
 
 // parseRateLimitDictionary returns the wait in a RateLimit header with the older syntax,
 // "limit=100, remaining=0, reset=50", or 0 if tokens remain.
-func rateLimitDictionary(h http.Header) time.Duration {
+func parseRateLimitDictionary(h http.Header) time.Duration {
 	members := parsePairs(strings.Join(h.Values("RateLimit"), ","), ",")
 	if s, ok := parseNumber(members["reset"]); ok && members["remaining"] == "0" {
-		return seconds(s)
+		return pauseFromSeconds(s)
 	}
 	return 0
 }
@@ -218,7 +218,7 @@ func parseNumber(s string) (n float64, ok bool) {
 
 // pauseFromSeconds converts s seconds to a pause of at most a year. A zero or negative value
 // becomes one second.
-func seconds(s float64) time.Duration {
+func pauseFromSeconds(s float64) time.Duration {
 	const year = 365 * 24 * 3600
 	d := time.Duration(min(max(0, s), year) * float64(time.Second))
 	return cmp.Or(d.Round(time.Microsecond), time.Second)

@@ -62,7 +62,7 @@ func (s *settlement) record(c *call) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.call, s.receipt = c, c.receipt
+	s.call, s.receipt = c, c.tokenReceipt
 }
 
 func (s *settlement) forget(c *call) {

@@ -66,7 +66,7 @@ func describe(w io.Writer, rule *bucket.Rule) {
 // bearer token. Any other text is returned unchanged.
 func keyOfClient(text string) string {
 	finder := clientaddr.Default()
-	_, bits := finder.Bits()
+	_, bits := finder.PrefixLengths()
 	if network := exception.Network(text); network.Bits() > bits {
 		return finder.Key(network.Addr())
 	}

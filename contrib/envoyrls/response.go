@@ -121,7 +121,7 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 
 // setRetryAfter sets the Retry-After header for a denial, unless waiting would not help.
 func setRetryAfter(h http.Header, d *bucket.Decision) {
-	if wait, known := ratelimitfields.UntilMore(d); known {
+	if wait, known := ratelimitfields.UntilMoreTokens(d); known {
 		h.Set("Retry-After", strconv.FormatInt(ratelimitfields.RoundUp(wait, time.Second), 10))
 	}
 }

@@ -24,9 +24,9 @@ func Key(f func(*gin.Context) string) httpmw.Key {
 
 // Cost adapts f for httpmw.CostBy. See [Func] for the rules that f must follow.
 func Cost(f func(*gin.Context) (tokens int64, err error)) httpmw.CostFunc {
-	mustHave(f != nil)
+	mustHaveFunc(f != nil)
 	return func(r *http.Request) (int64, error) {
-		c, restore := enter(r)
+		c, restore := swapRequest(r)
 		defer restore()
 		return f(c)
 	}
@@ -39,9 +39,9 @@ func Cost(f func(*gin.Context) (tokens int64, err error)) httpmw.CostFunc {
 //
 // The returned function panics for a request that has not passed through a [Middleware].
 func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
-	mustHave(f != nil)
+	mustHaveFunc(f != nil)
 	return func(r *http.Request) T {
-		c, restore := enter(r)
+		c, restore := swapRequest(r)
 		defer restore()
 		return f(c)
 	}
@@ -51,12 +51,12 @@ func Func[T any](f func(*gin.Context) T) func(*http.Request) T {
 // that doesn't reach its handler. The rate limit headers and the status of the refusal are already
 // set, and f need not call Abort.
 func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *http.Request, httpmw.Refusal) {
-	mustHave(f != nil)
+	mustHaveFunc(f != nil)
 	return func(w http.ResponseWriter, r *http.Request, why httpmw.Refusal) {
-		c, restore := enter(r)
+		c, restore := swapRequest(r)
 		defer restore()
 		c.Status(why.Status)
-		response := &writer{ResponseWriter: c.Writer, limits: w}
+		response := &writer{ResponseWriter: c.Writer, limitWriter: w}
 		c.Writer = response
 		defer func() { c.Writer = response.ResponseWriter }()
 
@@ -70,15 +70,15 @@ func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *ht
 // swapRequest returns the gin.Context of r, and sets its Request to r until restore is called. If
 // the user's function parses the form, the result is thus stored in r, the copy that httpmw passes
 // to the handler.
-func enter(r *http.Request) (c *gin.Context, restore func()) {
+func swapRequest(r *http.Request) (c *gin.Context, restore func()) {
 	c = contextOf(r).gin
 	previous := c.Request
 	c.Request = r
 	return c, func() { c.Request = previous }
 }
 
-func mustHave(function bool) {
-	if !function {
+func mustHaveFunc(ok bool) {
+	if !ok {
 		panic("ginmw: the function is nil")
 	}
 }

@@ -15,16 +15,16 @@ import (
 // would be a free password guess.
 type writer struct {
 	gin.ResponseWriter
-	limits    http.ResponseWriter // httpmw's wrapper around ResponseWriter
-	statusSet bool
-	committed bool
+	limitWriter http.ResponseWriter // httpmw's wrapper around ResponseWriter
+	statusSet   bool
+	committed   bool
 }
 
 // commit passes the status to httpmw. Only the first call has an effect.
 func (w *writer) commit() {
 	if !w.committed {
 		w.committed = true
-		w.limits.WriteHeader(w.Status())
+		w.limitWriter.WriteHeader(w.Status())
 	}
 }
 
@@ -53,12 +53,12 @@ func (w *writer) WriteHeaderNow() {
 
 func (w *writer) Write(b []byte) (int, error) {
 	w.commit()
-	return w.limits.Write(b)
+	return w.limitWriter.Write(b)
 }
 
 func (w *writer) WriteString(s string) (int, error) {
 	w.commit()
-	return io.WriteString(w.limits, s)
+	return io.WriteString(w.limitWriter, s)
 }
 
 func (w *writer) Flush() {
@@ -67,7 +67,7 @@ func (w *writer) Flush() {
 }
 
 func (w *writer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	conn, rw, err := http.NewResponseController(w.limits).Hijack()
+	conn, rw, err := http.NewResponseController(w.limitWriter).Hijack()
 	if err == nil {
 		w.committed = true
 	}
@@ -75,4 +75,4 @@ func (w *writer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
-func (w *writer) Unwrap() http.ResponseWriter { return w.limits }
+func (w *writer) Unwrap() http.ResponseWriter { return w.limitWriter }

@@ -31,7 +31,7 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	case errors.Is(err, httpmw.ErrExempt):
 		err = nil
 	default:
-		err = a.service.Unchargeable(r.Context(), a.service.InForce(rule, ""), err)
+		err = a.service.HandleUnchargeable(r.Context(), a.service.InForce(rule, ""), err)
 	}
 	if err == nil {
 		w.WriteHeader(http.StatusNoContent)

@@ -55,7 +55,7 @@ func (a *api) take(w http.ResponseWriter, r *http.Request) error {
 	for _, p := range req.Parts {
 		decisions = append(decisions, newDecision(p.Decision))
 	}
-	answer := decisions[slices.Index(req.Parts, req.NearestShown())]
+	answer := decisions[slices.Index(req.Parts, req.ShownPartNearestToDenial())]
 	if denial != nil {
 		answer = decisions[denial.Index]
 	} else {
@@ -130,8 +130,8 @@ func statusOf(denial *middleware.Denial) int {
 }
 
 // setHeaders sets the same rate limit headers as package httpmw.
-func setHeaders(h http.Header, req *middleware.Remote, denial *middleware.Denial) {
-	for p := range req.Shown(denial) {
+func setHeaders(h http.Header, req *middleware.RemoteRequest, denial *middleware.Denial) {
+	for p := range req.ShownParts(denial) {
 		httpmw.SetHeaders(h, req.InForce(p), *p.State())
 	}
 	if denial != nil && denial.Impossible {

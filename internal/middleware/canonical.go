@@ -16,10 +16,10 @@ func HeaderKey(name, value string) string {
 	value = strings.TrimSpace(value)
 	switch {
 	case is("Authorization"), is("Proxy-Authorization"):
-		if token := afterBearer(value); token != "" {
+		if token := bearerToken(value); token != "" {
 			return withoutSignature(token)
 		}
-		value = credentials(value)
+		value = canonicalCredentials(value)
 	case is("Host"), is("X-Forwarded-Host"), is(":authority"):
 		return hostName(value)
 	}
@@ -28,7 +28,7 @@ func HeaderKey(name, value string) string {
 
 // canonicalCredentials normalizes an Authorization value to a capitalized scheme, one space and the
 // rest. Servers ignore the scheme's case and the number of spaces (RFC 9110, section 11.4).
-func credentials(value string) string {
+func canonicalCredentials(value string) string {
 	scheme, rest := CutScheme(value)
 	if rest == "" { // an API key without a scheme
 		return scheme
@@ -51,7 +51,7 @@ func basicCredentials(encoded string) string {
 }
 
 // bearerToken returns the token in an Authorization value, or "" if the scheme isn't Bearer.
-func afterBearer(value string) string {
+func bearerToken(value string) string {
 	if scheme, token := CutScheme(value); strings.EqualFold(scheme, "Bearer") {
 		return token
 	}

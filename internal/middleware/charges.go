@@ -45,12 +45,12 @@ const (
 
 // RemoteRequest is a request that another program serves. Parts[i] corresponds to the i-th
 // RemoteCharge.
-type Remote = Request[struct{}]
+type RemoteRequest = Request[struct{}]
 
 // Admit charges a request that another program serves, and returns the request with its denial, if
 // any. As in TakeAll, every charge applies, even if another one has the same rule and key.
-func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*Remote, *Denial, error) {
-	req := &Remote{Context: ctx, service: s, waiter: waiter}
+func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*RemoteRequest, *Denial, error) {
+	req := &RemoteRequest{Context: ctx, service: s, waiter: waiter}
 	for _, c := range charges {
 		limit := &Limit[struct{}]{PeekFirst: c.Timing == Later, isIncurred: c.Timing == Incurred}
 		req.Parts = append(req.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: spent.Escape(c.Key), tokens: c.Tokens})
@@ -91,7 +91,7 @@ func (req *Request[R]) chargeIncurred() error {
 		if p.Limit.isIncurred {
 			i := len(errs)
 			errs = append(errs, nil)
-			calls = append(calls, func() { errs[i] = p.record(req.chargeForGood(p)) })
+			calls = append(calls, func() { errs[i] = p.record(req.chargeIrrevocably(p)) })
 		}
 	}
 	inParallel(calls)
@@ -103,9 +103,9 @@ func (req *Request[R]) chargeIncurred() error {
 
 // chargeIrrevocably charges the cost that p has already incurred. The decision carries no receipt,
 // so a rollback can't refund it.
-func (req *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
+func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
 	if p.tokens < 0 {
-		return req.giveTokensBack(p), nil
+		return req.creditTokens(p), nil
 	}
 	limiter, rule := req.service.limiter, req.InForce(p)
 	if rule.Mode() == bucket.Shadow { // shadow mode doesn't charge requests that it would deny
@@ -113,8 +113,8 @@ func (req *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 			return d, nil
 		}
 	}
-	if !canOwe(rule) {
-		return req.fillLog(p, p.tokens)
+	if !supportsDebt(rule) {
+		return req.chargeAtMost(p, p.tokens)
 	}
 	if _, err := limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens); err != nil {
 		return bucket.Decision{}, err
@@ -124,7 +124,7 @@ func (req *Request[R]) chargeForGood(p *Part[R]) (bucket.Decision, error) {
 
 // creditTokens applies the negative cost of p. On failure it returns a degraded admission rather
 // than an error, because the node keeps retrying, and the other parts still need their decisions.
-func (req *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
+func (req *Request[R]) creditTokens(p *Part[R]) bucket.Decision {
 	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens)
 	if err != nil {
 		return bucket.Decision{Allowed: true, Degraded: true, Limit: p.Rule.Limits()[0]}
@@ -135,7 +135,7 @@ func (req *Request[R]) giveTokensBack(p *Part[R]) bucket.Decision {
 
 // chargeAtMost charges as many of the tokens as are available, and warns if that isn't all of them.
 // It is used for sliding logs, which can't go into debt.
-func (req *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error) {
+func (req *Request[R]) chargeAtMost(p *Part[R], tokens int64) (bucket.Decision, error) {
 	d, err := req.service.limiter.TakeAtMost(context.WithoutCancel(req.Context), p.Rule, p.Key, tokens)
 	if err == nil && d.Receipt.Tokens() < tokens {
 		req.service.WarnOnce(req, "a part of a cost isn't charged, because a sliding log can't have a debt; choose another algorithm, such as sliding", p.Rule.Name())
@@ -146,6 +146,6 @@ func (req *Request[R]) fillLog(p *Part[R], tokens int64) (bucket.Decision, error
 }
 
 // supportsDebt reports whether all limits of a rule can go into debt.
-func canOwe(rule *bucket.Rule) bool {
+func supportsDebt(rule *bucket.Rule) bool {
 	return !slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
 }

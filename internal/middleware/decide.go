@@ -45,7 +45,7 @@ func (req *Request[R]) peekAndAcquire() error {
 }
 
 // isPeekOrAcquire reports whether p is decided by Peek or Acquire, before any tokens are taken.
-func (p *Part[R]) precedesTake() bool {
+func (p *Part[R]) isPeekOrAcquire() bool {
 	return p.Limit.IsPenalty || p.Limit.PeekFirst || isConcurrent(p.Rule)
 }
 
@@ -69,7 +69,7 @@ func (req *Request[R]) peek(p *Part[R]) (bucket.Decision, error) {
 func (req *Request[R]) take() error {
 	var parts []*Part[R]
 	for _, p := range req.Parts {
-		if !p.Decided && !p.precedesTake() && p.Limit.Wait == nil {
+		if !p.Decided && !p.isPeekOrAcquire() && p.Limit.Wait == nil {
 			parts = append(parts, p)
 		}
 	}

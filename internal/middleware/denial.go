@@ -19,7 +19,7 @@ type Denial struct {
 
 // deny builds the Denial for req. It also charges the shared penalties, unless the denial came from
 // a penalty or from failing closed.
-func (req *Request[R]) denial() *Denial {
+func (req *Request[R]) deny() *Denial {
 	d := &Denial{Index: slices.IndexFunc(req.Parts, (*Part[R]).IsDenied), Undecided: true}
 	for i, p := range req.Parts {
 		if !p.IsDenied() {

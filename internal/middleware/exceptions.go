@@ -12,7 +12,7 @@ type ruleUse struct{ name, plan, source string }
 // customer's name under Hashed. It checks a rule again after its file was reloaded.
 func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 	exceptions := exception.List(rule)
-	if len(exceptions) == 0 || key.canMake == nil {
+	if len(exceptions) == 0 || key.canProduce == nil {
 		return
 	}
 	use := ruleUse{rule.Name(), rule.Plan(), key.Source.Text}
@@ -23,7 +23,7 @@ func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 	}
 	req.service.checkedExceptions.Store(use, &exceptions[0])
 	for _, e := range exceptions {
-		if !key.canMake(e.Key) { // don't log e.Key, which may be a credential
+		if !key.canProduce(e.Key) { // don't log e.Key, which may be a credential
 			req.service.WarnOnce(req, "an exception has no effect, because the key function never returns its key; look the client up on the admin page, and write the key that it shows",
 				rule.Name(), "function", key.Source.Text, "exception", e.Change.String())
 			return

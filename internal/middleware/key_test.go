@@ -24,7 +24,7 @@ func wantError(t *testing.T, key Key[call], c call, want error) {
 }
 
 func uncalled(t *testing.T) Key[call] {
-	return Func(func(call) (string, error) {
+	return KeyFromFunc(func(call) (string, error) {
 		t.Error("the key function was called, want it skipped")
 		return "", nil
 	})
@@ -51,7 +51,7 @@ func TestFirstOf(t *testing.T) {
 }
 
 // Two calls have the same key only if all parts are the same. The random parts contain all
-// separators, and have lengths around maxKey.
+// separators, and have lengths around maxKeyLen.
 func TestCombinedKeysAreUnique(t *testing.T) {
 	part := rapid.OneOf(
 		rapid.StringMatching(`[|\\:#a]{0,4}`),
@@ -64,8 +64,8 @@ func TestCombinedKeysAreUnique(t *testing.T) {
 		check := func(key Key[call], areSame bool) {
 			x, _ := key.Of(a)
 			y, _ := key.Of(b)
-			if len(x) > maxKey || x != "" && (x == y) != areSame {
-				t.Fatalf("%s: keys = %q and %q, want at most %d bytes, and equal: %t", key.Source.Text, x, y, maxKey, areSame)
+			if len(x) > maxKeyLen || x != "" && (x == y) != areSame {
+				t.Fatalf("%s: keys = %q and %q, want at most %d bytes, and equal: %t", key.Source.Text, x, y, maxKeyLen, areSame)
 			}
 		}
 		check(All(byUser, byAddress), a == b)
@@ -103,10 +103,10 @@ func TestSpellingsOfAName(t *testing.T) {
 // A client may read what is missing from its request, and no other error.
 func TestWithMissing(t *testing.T) {
 	for err, want := range map[error]string{
-		&RequestError{Err: Missing("user missing")}: "refused: user missing",
-		fmt.Errorf("%w: secret", ErrNoKey):          "refused",
+		&RequestError{Err: NoKeyError("user missing")}: "refused: user missing",
+		fmt.Errorf("%w: secret", ErrNoKey):             "refused",
 	} {
-		if got := WithMissing("refused", err); got != want {
+		if got := AppendMissingPart("refused", err); got != want {
 			t.Errorf("message for the client = %q, want %q", got, want)
 		}
 	}

@@ -52,8 +52,8 @@ func TestWith(t *testing.T) {
 		isPenalty, perRoute bool
 		cost                int64
 	}{{"5/hour", false, true, 2}, {"5 concurrent", false, true, 1}, {"5/hour", true, false, 1}} {
-		l := base.With(bucket.MustRule("api", x.text), nil, x.isPenalty)
-		if l.PerRoute != x.perRoute || l.Cost != x.cost || l.Key.Of == nil || !l.skip(call{}) || l.Validate() != nil {
+		l := base.WithRule(bucket.MustRule("api", x.text), nil, x.isPenalty)
+		if l.PerRoute != x.perRoute || l.Cost != x.cost || l.Key.Of == nil || !l.isExempt(call{}) || l.Validate() != nil {
 			t.Errorf("%+v: derived limit = %+v, want a valid one with the case's settings, the key and the skips", x, l)
 		}
 	}

@@ -38,7 +38,7 @@ const (
 	// assumeSpentDelay is how long a timed-out request must have seen no tokens before it assumes
 	// that they are spent, and drains the spent bucket. A request that runs at least this long may
 	// have caused that by mistake, so it restores the spent bucket when it settles.
-	longRun = queueTimeout / 2
+	assumeSpentDelay = queueTimeout / 2
 )
 
 // hasSpentBucket reports whether the final costs of p are tracked in a second bucket, as they are
@@ -52,7 +52,7 @@ func (req *Request[R]) decideOrQueue() error {
 	if err := req.decide(); err != nil {
 		return err
 	}
-	p := req.heldByRunning()
+	p := req.partAwaitingRefund()
 	if p == nil {
 		return nil
 	}
@@ -64,8 +64,8 @@ func (req *Request[R]) decideOrQueue() error {
 		return nil
 	}
 	defer leave()
-	lastChance := time.Now() // when polling began or last found enough tokens
-	for ; p != nil; p = req.heldByRunning() {
+	lastSawTokens := time.Now() // when polling began or last found enough tokens
+	for ; p != nil; p = req.partAwaitingRefund() {
 		// Peek at 0 tokens, because for the denied cost the node would repeat the denial from its
 		// cache.
 		d, err := req.service.limiter.Peek(req.Context, p.Rule, p.Key, 0)
@@ -75,14 +75,14 @@ func (req *Request[R]) decideOrQueue() error {
 		}
 		hasTokens := err == nil && d.Allowed && d.Remaining >= p.tokens
 		if hasTokens {
-			lastChance = time.Now()
+			lastSawTokens = time.Now()
 			if err := req.decideAgain(); err != nil || !req.isDenied() {
 				return err
 			}
 			req.rollback()
 		}
 		if sleep(ctx, pollInterval) != nil {
-			if time.Since(lastChance) > longRun {
+			if time.Since(lastSawTokens) > assumeSpentDelay {
 				req.drainSpentBucket(p)
 			}
 			break
@@ -93,7 +93,7 @@ func (req *Request[R]) decideOrQueue() error {
 
 // partAwaitingRefund returns the first denied part if every denial is due to tokens that running
 // requests hold and may refund. Otherwise it returns nil.
-func (req *Request[R]) heldByRunning() (first *Part[R]) {
+func (req *Request[R]) partAwaitingRefund() (first *Part[R]) {
 	for _, p := range req.Parts {
 		if !p.IsDenied() {
 			continue
@@ -119,7 +119,7 @@ func isLackOfTokens(d *bucket.Decision) bool {
 
 func (req *Request[R]) decideAgain() error {
 	for _, p := range req.Parts {
-		p.Decision, p.Decided, p.settled, p.pending = bucket.Decision{}, false, nil, nil
+		p.Decision, p.Decided, p.settled, p.pendingCost = bucket.Decision{}, false, nil, nil
 	}
 	return req.decide()
 }
@@ -141,10 +141,10 @@ func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
 	}
 	ctx := context.WithoutCancel(req.Context)
 	d, err := req.service.limiter.Peek(ctx, p.Rule, spent.Key(p.Key), 0)
-	req.recordSilence(d, err)
+	req.recordStall(d, err)
 	missing := p.settled.Remaining - d.Remaining
 	if missing > 0 && !req.stalled.Load() {
-		req.recordSilence(req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
+		req.recordStall(req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
 	}
 }
 
@@ -154,12 +154,12 @@ func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(req.Context)
 	var d bucket.Decision
 	var err error
-	if canOwe(req.InForce(p)) {
+	if supportsDebt(req.InForce(p)) {
 		d, err = req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), cost)
 	} else {
 		d, err = req.service.limiter.Take(ctx, p.Rule, spent.Key(p.Key), cost)
 	}
-	req.recordSilence(d, err)
+	req.recordStall(d, err)
 }
 
 // queues holds a first-in, first-out queue for each key with waiting requests. The zero value is
@@ -181,7 +181,7 @@ type queue struct {
 // leave. ok is false if ctx ends first, or if the queues are full.
 func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok bool) {
 	key.key = strings.Clone(key.key) // fasthttp reuses the memory of a request's strings
-	q := qs.grow(key, 1)
+	q := qs.addLength(key, 1)
 	if q == nil {
 		return nil, false
 	}
@@ -189,32 +189,32 @@ func (qs *queues) enter(ctx context.Context, key queueKey) (leave func(), ok boo
 	case q.head <- struct{}{}:
 		return func() {
 			<-q.head
-			qs.grow(key, -1)
+			qs.addLength(key, -1)
 		}, true
 	case <-ctx.Done():
-		qs.grow(key, -1)
+		qs.addLength(key, -1)
 		return nil, false
 	}
 }
 
 // addLength adds delta to the length of the key's queue and returns the queue, or nil if there is
 // no room. Queues are created on demand, and deleted when empty.
-func (qs *queues) grow(key queueKey, by int) *queue {
+func (qs *queues) addLength(key queueKey, delta int) *queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.byKey[key]
 	if q == nil {
 		q = &queue{head: make(chan struct{}, 1)}
 	}
-	if by > 0 && q.length >= maxQueued-qs.total {
+	if delta > 0 && q.length >= maxQueued-qs.total {
 		return nil
 	}
 	if qs.byKey == nil {
 		qs.byKey = map[queueKey]*queue{}
 	}
 	qs.byKey[key] = q
-	qs.total += by
-	q.length += by
+	qs.total += delta
+	q.length += delta
 	if q.length == 0 {
 		delete(qs.byKey, key)
 	}

@@ -67,7 +67,7 @@ func (l *peeking) Peek(ctx context.Context, rule *bucket.Rule, key string, token
 
 // Only a call that has run for long corrects the spent bucket, which costs a further message.
 func TestQuickCallsDontReadTheLedger(t *testing.T) {
-	for duration, want := range map[time.Duration]int{time.Second: 0, longRun: 1} {
+	for duration, want := range map[time.Duration]int{time.Second: 0, assumeSpentDelay: 1} {
 		simulate(t, duration.String(), func(s *service) {
 			l := &peeking{Limiter: s.node}
 			s.use(l)
@@ -290,9 +290,9 @@ func TestQueuesAreBounded(t *testing.T) {
 
 func TestOneKeyLeavesRoomInTheQueues(t *testing.T) {
 	var qs queues
-	for qs.grow(queueKey{"login", "eve"}, 1) != nil {
+	for qs.addLength(queueKey{"login", "eve"}, 1) != nil {
 	}
-	if qs.total != maxQueued/2 || qs.grow(queueKey{"login", "ann"}, 1) == nil {
+	if qs.total != maxQueued/2 || qs.addLength(queueKey{"login", "ann"}, 1) == nil {
 		t.Errorf("one key queued %d requests, want %d and room for another key", qs.total, maxQueued/2)
 	}
 }

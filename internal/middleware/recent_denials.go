@@ -21,7 +21,7 @@ func (r *recentDenials) cell(rule, key string) (*atomic.Uint64, uint64) {
 // isn't free with a shared penalty, which must be checked before tokens are taken.
 func (req *Request[R]) mayReorder() bool {
 	isPenalty := func(p *Part[R]) bool { return p.Limit.IsPenalty }
-	hasSeveral := len(req.Parts) > 1 && slices.ContainsFunc(req.Parts, (*Part[R]).precedesTake)
+	hasSeveral := len(req.Parts) > 1 && slices.ContainsFunc(req.Parts, (*Part[R]).isPeekOrAcquire)
 	return hasSeveral && !slices.ContainsFunc(req.Parts, isPenalty)
 }
 

@@ -39,11 +39,11 @@ func TestWarningsAboutSharedBuckets(t *testing.T) {
 		warning       string
 	}{
 		"the same":               {byUser, byUser, "100 per hour", ""},
-		"another limit":          {byUser, byUser, "5/hour", differentLimits},
-		"another failure policy": {byUser, byUser, "100/hour; policy deny", differentLimits},
-		"another key":            {byUser, byAddress, "100/hour", differentKeys},
-		"hashed and plain":       {byUser, Hashed(byUser), "100/hour", differentKeys},
-		"two orders":             {firstOf(byUser, byAddress), firstOf(byAddress, byUser), "100/hour", differentKeys},
+		"another limit":          {byUser, byUser, "5/hour", differentLimitsWarning},
+		"another failure policy": {byUser, byUser, "100/hour; policy deny", differentLimitsWarning},
+		"another key":            {byUser, byAddress, "100/hour", differentKeysWarning},
+		"hashed and plain":       {byUser, Hashed(byUser), "100/hour", differentKeysWarning},
+		"two orders":             {firstOf(byUser, byAddress), firstOf(byAddress, byUser), "100/hour", differentKeysWarning},
 	} {
 		simulate(t, name, func(s *service) {
 			first := s.Register(bucket.MustRule("api", "100/hour"), x.first.Source)

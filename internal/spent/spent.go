@@ -6,22 +6,22 @@ import "strings"
 
 // reservedPrefix begins both the keys of spent buckets and escaped client keys. The next byte
 // distinguishes the two. The prefix is hashed into digests, so it must not change.
-const reserved = "\x00ledger\x00"
+const reservedPrefix = "\x00ledger\x00"
 
 // Key returns the key of the spent bucket that belongs to a client's key.
-func Key(key string) string { return reserved + "of " + key }
+func Key(key string) string { return reservedPrefix + "of " + key }
 
 // ClientKey returns the client's key from which Key derived key. The overrides and exceptions of
 // the client's key also apply to its spent bucket.
-func Holder(key string) (holder string, isSpentKey bool) {
-	return strings.CutPrefix(key, reserved+"of ")
+func ClientKey(key string) (clientKey string, isSpentKey bool) {
+	return strings.CutPrefix(key, reservedPrefix+"of ")
 }
 
 // Escape returns a client's key in a form that can't collide with the key of a spent bucket.
 // Different keys have different results, and only keys with the reserved prefix change.
 func Escape(key string) string {
-	if strings.HasPrefix(key, reserved) {
-		return reserved + key
+	if strings.HasPrefix(key, reservedPrefix) {
+		return reservedPrefix + key
 	}
 	return key
 }

@@ -9,20 +9,20 @@ import (
 
 // drawKey draws the key of a client that tries to name a spent bucket.
 func drawKey(t *rapid.T) string {
-	pieces := rapid.SampledFrom([]string{reserved, "of ", "ann", "\x00"})
+	pieces := rapid.SampledFrom([]string{reservedPrefix, "of ", "ann", "\x00"})
 	return strings.Join(rapid.SliceOfN(pieces, 0, 4).Draw(t, "key"), "")
 }
 
 func TestNoClientNamesALedger(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawKey(t), drawKey(t)
-		if holder, isSpentKey := Holder(Escape(a)); isSpentKey {
+		if holder, isSpentKey := ClientKey(Escape(a)); isSpentKey {
 			t.Errorf("the key %q names the spent bucket of %q", a, holder)
 		}
 		if a != b && Escape(a) == Escape(b) {
 			t.Errorf("the keys %q and %q share a bucket", a, b)
 		}
-		if holder, isSpentKey := Holder(Key(a)); !isSpentKey || holder != a {
+		if holder, isSpentKey := ClientKey(Key(a)); !isSpentKey || holder != a {
 			t.Errorf("the spent bucket of %q maps back to %q, %v; want the original key", a, holder, isSpentKey)
 		}
 	})

@@ -59,7 +59,7 @@ func isEscaped(before string) bool {
 // unquote returns the text of a token or quoted string, or "" if s is invalid or longer than
 // maxAddressLen.
 func unquote(s string) string {
-	if len(s) > maxAddress {
+	if len(s) > maxAddressLen {
 		return ""
 	}
 	inner, quoted := strings.CutPrefix(s, `"`)

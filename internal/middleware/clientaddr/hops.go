@@ -8,11 +8,11 @@ import (
 
 // maxAddressLen is the maximum length of an address as text. Real addresses are shorter, even with
 // brackets, a zone and a port.
-const maxAddress = 128
+const maxAddressLen = 128
 
 // hopSyntax parses a header that holds a list of addresses. Each proxy appends the address of its
 // client.
-type hopList interface {
+type hopSyntax interface {
 	// cut splits a line before its last element; more is false for the only element. The text to
 	// the left of the element must not influence the split, because a client can write that text.
 	cut(line string) (element, rest string, more bool)
@@ -40,7 +40,7 @@ func trim(s string) string { return strings.Trim(s, " \t") }
 // 2001:db8::1:54321, so the last group is read as a port if the whole text isn't an address. isPort
 // says which ports are valid.
 func parseAddress(s string, isPort func(string) bool) (netip.Addr, bool) {
-	if len(s) > maxAddress {
+	if len(s) > maxAddressLen {
 		return netip.Addr{}, false
 	}
 	if inner, bracketed := strings.CutPrefix(s, "["); bracketed {

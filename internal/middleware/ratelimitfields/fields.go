@@ -21,14 +21,14 @@ const maxInteger = 999_999_999_999_999
 func policies(rule *bucket.Rule) (list List) {
 	for _, l := range rule.Limits() {
 		name := l.String()
-		list = append(list, element{name: name, text: quote(name) + ";q=" + Quota(l)})
+		list = append(list, element{name: name, text: quote(name) + ";q=" + FormatQuota(l)})
 	}
 	return list
 }
 
 // FormatQuota formats a limit's count with its window or unit parameter, as in "10;w=60".
-func Quota(l bucket.Limit) string {
-	quota := Count(l.Count)
+func FormatQuota(l bucket.Limit) string {
+	quota := FormatCount(l.Count)
 	switch {
 	case l.Algorithm == bucket.Concurrent:
 		return quota + `;qu="concurrent-requests"`
@@ -39,38 +39,38 @@ func Quota(l bucket.Limit) string {
 }
 
 // limitElement returns the element of RateLimit for a decision.
-func limit(d *bucket.Decision) element {
+func limitElement(d *bucket.Decision) element {
 	name := d.Limit.String()
-	text := quote(name) + ";r=" + Count(d.Remaining)
+	text := quote(name) + ";r=" + FormatCount(d.Remaining)
 	// Omit t when a sliding window allowed the request. The estimate can be a whole window too
 	// long, and a client that obeyed it would lose half of its limit.
 	isVague := d.Allowed && d.Limit.Algorithm == bucket.SlidingWindow
-	if more, known := UntilMore(d); known && !isVague {
-		text += ";t=" + Count(RoundUp(more, time.Second))
+	if more, known := UntilMoreTokens(d); known && !isVague {
+		text += ";t=" + FormatCount(RoundUp(more, time.Second))
 	}
 	return element{name, text, min(d.Remaining, maxInteger)}
 }
 
 // FormatCount formats n in decimal, capped at maxInteger.
-func Count(n int64) string { return strconv.FormatInt(min(n, maxInteger), 10) }
+func FormatCount(n int64) string { return strconv.FormatInt(min(n, maxInteger), 10) }
 
 // UntilMoreTokens returns the time until a denied request can pass or, after an admission, until
 // the next token arrives. The time is unknown for a concurrency limit.
-func UntilMore(d *bucket.Decision) (more time.Duration, known bool) {
+func UntilMoreTokens(d *bucket.Decision) (more time.Duration, known bool) {
 	switch {
 	case d.Limit.Algorithm == bucket.Concurrent:
 		return 0, false
 	case !d.Allowed || d.WouldDeny:
 		return d.RetryAfter, d.RetryAfter != 0 && d.RetryAfter != bucket.Never
 	default:
-		more = nextToken(d)
+		more = untilNextToken(d)
 		return more, more != bucket.Never
 	}
 }
 
 // untilNextToken returns the time until the limit gains one token. Where that can't be computed, it
 // returns ResetAfter as an upper bound.
-func nextToken(d *bucket.Decision) time.Duration {
+func untilNextToken(d *bucket.Decision) time.Duration {
 	missing := d.Limit.Capacity() - d.Remaining
 	if d.Degraded || missing <= 1 || d.Limit.Algorithm != bucket.TokenBucket {
 		return d.ResetAfter

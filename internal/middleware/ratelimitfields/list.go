@@ -44,7 +44,7 @@ func (list List) AddPolicies(rule *bucket.Rule) List {
 // but a limit that has denied the request comes first. Of two elements with one name, only the
 // element with fewer remaining tokens stays.
 func (list List) AddLimit(d *bucket.Decision) List {
-	own := limit(d)
+	own := limitElement(d)
 	if i := list.index(own.name); i >= 0 {
 		if d.Allowed && list[i].remaining < own.remaining {
 			own = list[i]
