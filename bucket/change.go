@@ -73,16 +73,16 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 		next.slack = 0
 	}
 	if c.HasMode {
-		return next.complete([]RuleOption{WithMode(c.Mode)})
+		return next.build([]RuleOption{WithMode(c.Mode)})
 	}
-	return next.complete(nil)
+	return next.build(nil)
 }
 
 // indexOf returns the index in r.limits of the limit that l, a limit of a Change, refers to.
 func (r *Rule) indexOf(l Limit) (int, error) {
 	var indexes []int
 	for i, own := range r.limits[:r.firstPenalty()] {
-		if !l.standsFor(own) {
+		if !l.matches(own) {
 			continue
 		}
 		if l.Name == own.Name {
@@ -102,7 +102,7 @@ func (r *Rule) indexOf(l Limit) (int, error) {
 
 // matches reports whether l, a limit of a Change, refers to the rule's limit own. It ignores Count
 // and Burst, and also Name, FirstDay and Zone if l omits them.
-func (l Limit) standsFor(own Limit) bool {
+func (l Limit) matches(own Limit) bool {
 	l.Count, l.Burst = own.Count, own.Burst
 	if l.Name == "" {
 		l.Name = own.Name

@@ -23,7 +23,7 @@ func (e enum[T]) check(value T) error {
 	if int(value) < len(e.words) {
 		return nil
 	}
-	return fmt.Errorf("unknown %s %d; choose %s", e.kind, value, e.choice())
+	return fmt.Errorf("unknown %s %d; choose %s", e.kind, value, e.listChoices())
 }
 
 func (e enum[T]) marshal(value T) ([]byte, error) {
@@ -37,7 +37,7 @@ func (e enum[T]) marshal(value T) ([]byte, error) {
 func (e enum[T]) parse(text string) (value T, err error) {
 	i := slices.Index(e.words, strings.ToLower(strings.Join(strings.Fields(text), " ")))
 	if i < 0 {
-		return 0, fmt.Errorf("unknown %s %q; choose %s", e.kind, shorten(text, 20), e.choice())
+		return 0, fmt.Errorf("unknown %s %q; choose %s", e.kind, shorten(text, 20), e.listChoices())
 	}
 	return T(i), nil
 }
@@ -52,7 +52,7 @@ func (e enum[T]) unmarshal(text []byte, value *T) error {
 }
 
 // listChoices returns all names in the form "a, b or c".
-func (e enum[T]) choice() string {
+func (e enum[T]) listChoices() string {
 	last := len(e.words) - 1
 	return strings.Join(e.words[:last], ", ") + " or " + e.words[last]
 }

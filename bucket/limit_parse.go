@@ -30,7 +30,7 @@ func (e *ParseError) Error() string {
 func ParseLimits(s string) ([]Limit, error) {
 	var limits []Limit
 	offset := 0
-	for _, part := range parts(s) {
+	for _, part := range splitParts(s) {
 		l, parseErr := parseLimit(part)
 		if parseErr != nil {
 			return nil, fmt.Errorf("bucket: %w", &ParseError{s, offset + parseErr.Offset, parseErr.Problem})
@@ -42,7 +42,7 @@ func ParseLimits(s string) ([]Limit, error) {
 }
 
 // splitParts splits s at each comma, semicolon and bar that is outside double quotes.
-func parts(s string) (texts []string) {
+func splitParts(s string) (texts []string) {
 	start, quoted := 0, false
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
@@ -63,7 +63,7 @@ func parts(s string) (texts []string) {
 //	period = duration | [multiple] unit
 type limitParser struct {
 	text     string
-	at       int
+	pos      int
 	parseErr *ParseError // the first error; the parser skips the text after an error
 }
 
@@ -74,38 +74,38 @@ func parseLimit(text string) (Limit, *ParseError) {
 	case p.accept("concurrent"):
 		l.Algorithm = Concurrent
 	case p.accept("/") || p.accept("per"):
-		start := p.next()
+		start := p.skipSpace()
 		multiple := p.period(&l)
-		p.words(&l)
+		p.modifiers(&l)
 		if l.Calendar && multiple > 1 {
 			p.expected(start, "day, week, month or year of the calendar", "")
 		}
 	default:
-		p.expected(p.at, "/, per or concurrent after the count", "")
+		p.expected(p.pos, "/, per or concurrent after the count", "")
 	}
-	if p.next() < len(text) {
-		p.fail(p.at, "unexpected %s after concurrent", p.quote(p.at))
+	if p.skipSpace() < len(text) {
+		p.fail(p.pos, "unexpected %s after concurrent", p.quote(p.pos))
 	}
 	return l, p.parseErr
 }
 
 // misplacedNameHint is appended to an error if the text seems to begin with "name:".
-const aboutNames = "; pass the rule's name as the first argument of ParseRule; to name a limit, use =, as in daily = 100/day"
+const misplacedNameHint = "; pass the rule's name as the first argument of ParseRule; to name a limit, use =, as in daily = 100/day"
 
 func (p *limitParser) count() int64 {
 	count, ok := p.number()
 	if !ok {
-		start, hint := p.at, ""
+		start, hint := p.pos, ""
 		switch word := p.letters(); {
 		case strings.Contains(p.text, ":"):
-			hint = aboutNames
+			hint = misplacedNameHint
 		case start == len(p.text):
 			hint = "; add the missing limit, or remove any extra separator"
 		case strings.EqualFold(word, "concurrent"):
 			hint = "; write the count first, as in 2 concurrent"
-		case isRulePart(strings.ToLower(word)): // a setting where a limit is expected
+		case isSettingKeyword(strings.ToLower(word)): // a setting where a limit is expected
 			hint = "; only ParseRule reads " + word
-		case isLimitWord(word):
+		case isModifier(word):
 			hint = "; " + word + " must follow the unit, without a separator"
 		}
 		p.expected(start, "a count, as in 10/minute", hint)
@@ -114,26 +114,26 @@ func (p *limitParser) count() int64 {
 }
 
 // isModifier reports whether a word may follow the unit of a limit.
-func isLimitWord(word string) bool {
+func isModifier(word string) bool {
 	word = strings.ToLower(word)
 	_, err := algorithms.parse(word)
 	return err == nil || slices.Contains([]string{"burst", "aligned", "calendar", "from", "in"}, word)
 }
 
 // isSettingKeyword reports whether word introduces a setting or a penalty in the text of a rule.
-func isRulePart(word string) bool {
+func isSettingKeyword(word string) bool {
 	return slices.Contains([]string{"penalty", "policy", "mode", "slack", "low priority"}, word)
 }
 
 // period reads the period into l.Per. It returns the number before the unit, or 0 if there is none
 // or the period is a Go duration.
 func (p *limitParser) period(l *Limit) (multiple int64) {
-	start := p.next()
+	start := p.skipSpace()
 	if d, err := time.ParseDuration(p.word()); err == nil && d > 0 {
 		l.Per = d
 		return 0
 	}
-	p.at = start
+	p.pos = start
 	multiple, _ = p.number()
 	unit := int64(p.unit())
 	if unit > 0 && multiple > math.MaxInt64/unit {
@@ -144,7 +144,7 @@ func (p *limitParser) period(l *Limit) (multiple int64) {
 }
 
 func (p *limitParser) unit() time.Duration {
-	start := p.next()
+	start := p.skipSpace()
 	word := strings.ToLower(p.letters())
 	right := ""
 	for _, u := range units {
@@ -186,9 +186,9 @@ func abbreviates(short, name string) bool {
 }
 
 // modifiers reads the words after the period, such as "sliding" or "burst 20", into l.
-func (p *limitParser) words(l *Limit) {
+func (p *limitParser) modifiers(l *Limit) {
 	chosen := false
-	for start := p.next(); start < len(p.text); start = p.next() {
+	for start := p.skipSpace(); start < len(p.text); start = p.skipSpace() {
 		word := strings.ToLower(p.letters())
 		algorithm, err := algorithms.parse(word)
 		switch {
@@ -199,12 +199,12 @@ func (p *limitParser) words(l *Limit) {
 		case word == "calendar":
 			l.Calendar = true
 		case word == "from":
-			l.FirstDay = int(p.above0("a day of the month after from, 1 to 31"))
+			l.FirstDay = int(p.positiveNumber("a day of the month after from, 1 to 31"))
 		case word == "in":
 			l.Zone = p.zone()
 		case word == "burst":
-			l.Burst = p.above0("a number above 0 after burst")
-		case isRulePart(word) || word == "" && unicode.IsDigit(rune(p.text[start])):
+			l.Burst = p.positiveNumber("a number above 0 after burst")
+		case isSettingKeyword(word) || word == "" && unicode.IsDigit(rune(p.text[start])):
 			p.fail(start, "unexpected %s; write a semicolon before %[1]s", p.quote(start))
 		default:
 			p.fail(start, "unexpected %s; the unit may be followed by token, leaky, fixed, sliding or log, burst and a number, aligned, calendar, from and a day, in and a time zone, or a separator", p.quote(start))
@@ -216,8 +216,8 @@ func (p *limitParser) words(l *Limit) {
 }
 
 // positiveNumber reads a number above 0. what describes the number in the error.
-func (p *limitParser) above0(what string) int64 {
-	start := p.next()
+func (p *limitParser) positiveNumber(what string) int64 {
+	start := p.skipSpace()
 	n, _ := p.number()
 	if n == 0 {
 		p.expected(start, what, "")
@@ -226,7 +226,7 @@ func (p *limitParser) above0(what string) int64 {
 }
 
 func (p *limitParser) zone() string {
-	start := p.next()
+	start := p.skipSpace()
 	zone := p.word()
 	if zone == "" || !isZone(zone) {
 		p.fail(start, "%s is not a known time zone; use an IANA name such as Europe/Berlin or UTC", p.quote(start))
@@ -236,8 +236,8 @@ func (p *limitParser) zone() string {
 
 // number reads digits. ok is false if there are none.
 func (p *limitParser) number() (n int64, ok bool) {
-	start := p.next()
-	digits := p.take(func(r rune) bool { return '0' <= r && r <= '9' })
+	start := p.skipSpace()
+	digits := p.readWhile(func(r rune) bool { return '0' <= r && r <= '9' })
 	if digits == "" {
 		return 0, false
 	}
@@ -250,33 +250,33 @@ func (p *limitParser) number() (n int64, ok bool) {
 
 // word reads up to the next space.
 func (p *limitParser) word() string {
-	return p.take(func(r rune) bool { return !unicode.IsSpace(r) })
+	return p.readWhile(func(r rune) bool { return !unicode.IsSpace(r) })
 }
 
-func (p *limitParser) letters() string { return p.take(unicode.IsLetter) }
+func (p *limitParser) letters() string { return p.readWhile(unicode.IsLetter) }
 
 // accept consumes word if it comes next, ignoring case, and reports whether it did.
 func (p *limitParser) accept(word string) bool {
-	end := p.next() + len(word)
-	if end > len(p.text) || !strings.EqualFold(p.text[p.at:end], word) {
+	end := p.skipSpace() + len(word)
+	if end > len(p.text) || !strings.EqualFold(p.text[p.pos:end], word) {
 		return false
 	}
-	p.at = end
+	p.pos = end
 	return true
 }
 
 // readWhile consumes and returns the characters up to the first one that isn't accepted.
-func (p *limitParser) take(accepted func(rune) bool) string {
-	rest := p.text[p.at:]
+func (p *limitParser) readWhile(accepted func(rune) bool) string {
+	rest := p.text[p.pos:]
 	taken := rest[:len(rest)-len(strings.TrimLeftFunc(rest, accepted))]
-	p.at += len(taken)
+	p.pos += len(taken)
 	return taken
 }
 
 // skipSpace skips spaces, and returns the offset after them.
-func (p *limitParser) next() int {
-	p.take(unicode.IsSpace)
-	return p.at
+func (p *limitParser) skipSpace() int {
+	p.readWhile(unicode.IsSpace)
+	return p.pos
 }
 
 // quote returns the word at the given offset in quotes, for an error message.
@@ -300,7 +300,7 @@ func (p *limitParser) fail(at int, format string, args ...any) {
 	if p.parseErr == nil {
 		p.parseErr = &ParseError{Text: p.text, Offset: at, Problem: fmt.Sprintf(format, args...)}
 	}
-	p.at = len(p.text)
+	p.pos = len(p.text)
 }
 
 // shorten truncates s to at most n bytes at a character boundary, and marks a cut with "…".

@@ -13,7 +13,7 @@ import "fmt"
 // limit.
 func (r *Rule) LowPriority(percent int) *Rule {
 	low := *r
-	result, err := low.complete([]RuleOption{withLowPriority(percent)})
+	result, err := low.build([]RuleOption{withLowPriority(percent)})
 	if err != nil {
 		panic(err)
 	}
@@ -21,27 +21,27 @@ func (r *Rule) LowPriority(percent int) *Rule {
 }
 
 // IsLowPriority reports whether the rule reserves a percentage of its tokens for other requests.
-func (r *Rule) IsLowPriority() bool { return r.kept > 0 }
+func (r *Rule) IsLowPriority() bool { return r.reservedPercent > 0 }
 
 func withLowPriority(percent int) RuleOption {
 	return ruleOption(func(r *Rule) error {
-		r.kept = percent
+		r.reservedPercent = percent
 		return nil
 	})
 }
 
 // checkPriority returns an error if the rule's low-priority setting is invalid.
 func (r *Rule) checkPriority() error {
-	if r.kept < 0 || r.kept > 100 {
-		return fmt.Errorf("low priority %d%%; it must be between 0 and 100 percent", r.kept)
+	if r.reservedPercent < 0 || r.reservedPercent > 100 {
+		return fmt.Errorf("low priority %d%%; it must be between 0 and 100 percent", r.reservedPercent)
 	}
 	if _, concurrent := r.Concurrent(); concurrent && r.IsLowPriority() {
-		return fmt.Errorf("low priority %d%%; a concurrency limit has no priorities, so use a separate rule for low-priority requests", r.kept)
+		return fmt.Errorf("low priority %d%%; a concurrency limit has no priorities, so use a separate rule for low-priority requests", r.reservedPercent)
 	}
 	return nil
 }
 
 // percentOf returns a percentage of the tokens, rounded down.
-func kept(tokens int64, percent int) int64 {
+func percentOf(tokens int64, percent int) int64 {
 	return tokens/100*int64(percent) + tokens%100*int64(percent)/100
 }

@@ -13,8 +13,8 @@ import (
 const MaxLimits = 8
 
 const (
-	maxRuleName  = 256 // bytes
-	maxLimitName = 64
+	maxRuleNameLen  = 256 // bytes
+	maxLimitNameLen = 64
 )
 
 // Rule has a name and 1 to 8 limits. A request charges all limits together, or none. A Rule never
@@ -36,14 +36,14 @@ const (
 type Rule struct {
 	//lint:ignore U1000 package opaque reaches it through a promoted method
 	compiledRule
-	fullName  string
-	name      string  // the part of fullName before the plan
-	limits    []Limit // the limits, then the penalties
-	penalties int     // the number of penalties
-	policy    FailurePolicy
-	slack     int64
-	kept      int // share of the tokens left for other requests; see LowPriority
-	mode      Mode
+	fullName        string
+	name            string  // the part of fullName before the plan
+	limits          []Limit // the limits, then the penalties
+	numPenalties    int     // the number of penalties
+	policy          FailurePolicy
+	slack           int64
+	reservedPercent int // share of the tokens left for other requests; see LowPriority
+	mode            Mode
 }
 
 //lint:ignore U1000 it keeps the embedded field unexported
@@ -73,7 +73,7 @@ func (o ruleOption) apply(r *Rule) error { return o(r) }
 func WithPenalty(l Limit) RuleOption {
 	return ruleOption(func(r *Rule) error {
 		r.limits = append(r.limits, l)
-		r.penalties++
+		r.numPenalties++
 		return nil
 	})
 }
@@ -83,17 +83,17 @@ func WithPenalty(l Limit) RuleOption {
 func NewRule(name string, limits []Limit, opts ...RuleOption) (*Rule, error) {
 	r := &Rule{fullName: name, limits: slices.Clone(limits)}
 	r.name, _, _ = strings.Cut(name, "@")
-	return r.complete(opts)
+	return r.build(opts)
 }
 
 // build applies the options, and checks and compiles the rule.
-func (r *Rule) complete(opts []RuleOption) (*Rule, error) {
+func (r *Rule) build(opts []RuleOption) (*Rule, error) {
 	var errs []error
 	if r.name == "" {
 		errs = append(errs, errors.New("the name is empty; a rule needs a name to identify its buckets"))
 	}
-	if len(r.fullName) > maxRuleName {
-		errs = append(errs, fmt.Errorf("the name has %d bytes; the maximum is %d", len(r.fullName), maxRuleName))
+	if len(r.fullName) > maxRuleNameLen {
+		errs = append(errs, fmt.Errorf("the name has %d bytes; the maximum is %d", len(r.fullName), maxRuleNameLen))
 	}
 	if hasPlan := r.name != r.fullName; hasPlan && (r.Plan() == "" || strings.Contains(r.Plan(), "@")) {
 		errs = append(errs, errors.New("an @ must be followed by the name of a plan, once, as in api@gold"))
@@ -157,4 +157,4 @@ func (r *Rule) Concurrent() (limit int64, ok bool) {
 	return r.limits[0].Count, true
 }
 
-func (r *Rule) firstPenalty() int { return len(r.limits) - r.penalties }
+func (r *Rule) firstPenalty() int { return len(r.limits) - r.numPenalties }

@@ -30,15 +30,15 @@ func (r *Rule) compile() (errs []error) {
 	}
 	parts := make([]limit.Part, len(r.limits))
 	for i, l := range r.limits {
-		if len(l.Name) > maxLimitName || !isPrintable(l.Name) {
-			errs = append(errs, fmt.Errorf("limit %d: field Name %q must be printable ASCII of at most %d bytes, for HTTP headers", i+1, shorten(l.Name, maxLimitName), maxLimitName))
+		if len(l.Name) > maxLimitNameLen || !isPrintable(l.Name) {
+			errs = append(errs, fmt.Errorf("limit %d: field Name %q must be printable ASCII of at most %d bytes, for HTTP headers", i+1, shorten(l.Name, maxLimitNameLen), maxLimitNameLen))
 		}
-		parts[i] = limit.Part{ID: r.identity(i), Spec: l.spec()}
+		parts[i] = limit.Part{ID: r.limitID(i), Spec: l.spec()}
 		if i < r.firstPenalty() {
-			parts[i].Kept = kept(parts[i].Spec.Burst, r.kept)
+			parts[i].Reserved = percentOf(parts[i].Spec.Burst, r.reservedPercent)
 		}
 	}
-	compiled, err := limit.NewRule(parts, r.penalties)
+	compiled, err := limit.NewRule(parts, r.numPenalties)
 	if err != nil || slices.ContainsFunc(r.limits, Limit.isWindowWithBurst) {
 		return append(errs, r.explain(err)...)
 	}
@@ -54,7 +54,7 @@ func (r *Rule) compile() (errs []error) {
 
 // limitID returns the ID of a limit's buckets: a hash of its name, or else of its algorithm and
 // period. Replicas of different versions share buckets, so the result must never change.
-func (r *Rule) identity(index int) uint64 {
+func (r *Rule) limitID(index int) uint64 {
 	const limits, penalties = 1, 257
 	switch l := &r.limits[index]; {
 	case l.Name != "":
@@ -78,7 +78,7 @@ func (r *Rule) explain(err error) (errs []error) {
 		if l.Algorithm == Concurrent && len(r.limits) > 1 {
 			errs = append(errs, fmt.Errorf("limit %d: field Algorithm is Concurrent, which must be the only limit in its rule; put the other limits into a second rule", i+1))
 		}
-		if err := r.checkIdentity(i); err != nil {
+		if err := r.checkUniqueID(i); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -90,10 +90,10 @@ func (r *Rule) explain(err error) (errs []error) {
 
 // checkUniqueID returns an error if the limit at index has the same ID as an earlier limit, so that
 // the two would share their buckets.
-func (r *Rule) checkIdentity(index int) error {
+func (r *Rule) checkUniqueID(index int) error {
 	l := r.limits[index]
 	for i := range index {
-		if r.identity(i) != r.identity(index) {
+		if r.limitID(i) != r.limitID(index) {
 			continue
 		}
 		if l.Name != "" {

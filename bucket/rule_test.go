@@ -176,11 +176,11 @@ func TestLowPriority(t *testing.T) {
 	rule := bucket.MustRule("api", "10/second; 1/minute; 5000000000000000000/day; penalty 5/hour")
 	low := rule.LowPriority(25)
 	for i, want := range []int64{2, 0, 1250000000000000000, 0} {
-		if got := opaque.Rule(low).Compiled.Parts[i].Kept; got != want {
+		if got := opaque.Rule(low).Compiled.Parts[i].Reserved; got != want {
 			t.Errorf("limit %d keeps %d tokens, want %d", i, got, want)
 		}
 	}
-	if opaque.Rule(rule).Compiled.Parts[0].Kept != 0 || low.Name() != rule.Name() || low.String() != rule.String()+"; low priority 25%" {
+	if opaque.Rule(rule).Compiled.Parts[0].Reserved != 0 || low.Name() != rule.Name() || low.String() != rule.String()+"; low priority 25%" {
 		t.Errorf("%v: LowPriority(25) = %v, want the same rule with low priority 25%%, and the original unchanged", rule, low)
 	}
 	for _, x := range []struct {

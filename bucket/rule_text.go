@@ -29,7 +29,7 @@ func ParseRule(name, text string, opts ...RuleOption) (*Rule, error) {
 
 // parseParts parses the limits and settings in text. It returns an error for each invalid part.
 func parseParts(text string) (p ruleParser, errs []error) {
-	for i, part := range parts(text) {
+	for i, part := range splitParts(text) {
 		if err := p.parse(strings.TrimSpace(part)); err != nil {
 			errs = append(errs, fmt.Errorf("part %d: %w", i+1, err))
 		}
@@ -96,7 +96,7 @@ func cutSetting(text string) (setting, rest string) {
 	if second, after := cutWord(rest); setting == "low" && second == "priority" {
 		setting, rest = "low priority", after
 	}
-	if !isRulePart(setting) || strings.HasPrefix(rest, "=") {
+	if !isSettingKeyword(setting) || strings.HasPrefix(rest, "=") {
 		return "", text
 	}
 	return setting, rest
@@ -118,7 +118,7 @@ func parseNamedLimit(s string) (Limit, error) {
 		return Limit{}, err
 	}
 	if strings.Contains(name, ":") && !strings.HasPrefix(s, `"`) {
-		return Limit{}, fmt.Errorf("the name %q has a colon, so it must be quoted%s", shorten(name, 20), aboutNames)
+		return Limit{}, fmt.Errorf("the name %q has a colon, so it must be quoted%s", shorten(name, 20), misplacedNameHint)
 	}
 	l, parseErr := parseLimit(strings.TrimSpace(text))
 	if parseErr != nil {
@@ -182,7 +182,7 @@ func (r *Rule) Text() string {
 		parts = append(parts, fmt.Sprint("slack ", r.slack))
 	}
 	if r.IsLowPriority() {
-		parts = append(parts, fmt.Sprintf("low priority %d%%", r.kept))
+		parts = append(parts, fmt.Sprintf("low priority %d%%", r.reservedPercent))
 	}
 	if r.policy != LocalShare {
 		parts = append(parts, "policy "+r.policy.String())

@@ -41,7 +41,7 @@ func (r *Rule) checkSlack() (errs []error) {
 			errs = append(errs, fmt.Errorf("limit %d can't have slack: %s", i+1, reason))
 		}
 	}
-	if r.penalties > 0 {
+	if r.numPenalties > 0 {
 		errs = append(errs, errors.New("a rule with a penalty can't have slack: a replica that doesn't ask the owner would admit a key during its penalty"))
 	}
 	if most := r.Capacity() / 2; len(errs) == 0 && r.slack > most {

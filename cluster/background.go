@@ -119,7 +119,7 @@ func (n *Node) runTask(name string, f func()) {
 // while the store is empty.
 func (n *Node) sweep(s *store.Store) {
 	wasFull := false
-	idle.Repeat(n.ctx, s.Filled(), func() time.Duration {
+	idle.Repeat(n.ctx, s.SweepNeeded(), func() time.Duration {
 		again := s.Sweep(n.now())
 		stats := s.Stats()
 		isFull := stats.Shared > 0

@@ -33,7 +33,7 @@ func (n *Node) decisionFor(r *request, a answer) bucket.Decision {
 	// ends, and is charged in the next one. With the earlier time, its refund would seem to belong
 	// to the window that has ended, and return nothing.
 	charged := a.time.Add(v.Late)
-	*receipt = opaque.ReceiptData{Account: r.account, Time: charged, Tokens: v.Charged, Degraded: v.Degraded, Admitted: r.rule}
+	*receipt = opaque.ReceiptData{Account: r.account, Time: charged, Tokens: v.Charged, Degraded: v.Degraded, RuleInForce: r.rule}
 	switch {
 	case v.BySlack:
 		receipt.Report = r.report

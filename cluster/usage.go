@@ -63,7 +63,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 // like a Peek, but without cached denials and without the failure policy.
 func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Digest, part int) (u store.Usage, err error) {
 	defer n.recoverAsError(&err)
-	r, now := store.Inspection(opaque.Rule(rule).Compiled, digest, part), n.now()
+	r, now := store.InspectRequest(opaque.Rule(rule).Compiled, digest, part), n.now()
 	var v store.Verdict
 	if n.decideIfOwner(&r, now, &v) {
 		return v.Usage(), nil

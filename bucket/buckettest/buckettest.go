@@ -44,16 +44,16 @@ type Limiter struct {
 	routes // the routes that httpmw and grpcmw registered with this limiter
 	t      T
 
-	mu       sync.Mutex
-	denials  []denial
-	charged  map[account]int64 // charged tokens, or running requests
-	blocked  map[account]time.Time
-	receipts map[uint64]string // the key of each unused receipt, by receipt number
-	issued   uint64            // the number of the last receipt
-	asked    map[account]bool  // keys that the code under test requested
-	keys     map[account]bool  // keys passed to DenyKey
-	named    map[name]bool     // rules and limits that the test named
-	known    map[name]bool     // rules and limits that the code under test uses
+	mu            sync.Mutex
+	denials       []denial
+	charged       map[account]int64 // charged tokens, or running requests
+	blocked       map[account]time.Time
+	receipts      map[uint64]string // the key of each unused receipt, by receipt number
+	lastReceipt   uint64            // the number of the last receipt
+	requestedKeys map[account]bool  // keys that the code under test requested
+	deniedKeys    map[account]bool  // keys passed to DenyKey
+	namesInTest   map[name]bool     // rules and limits that the test named
+	namesInCode   map[name]bool     // rules and limits that the code under test uses
 }
 
 // routes gives the embedded catalog a field name that isn't exported.
@@ -79,7 +79,7 @@ type denial struct {
 func New(t T) *Limiter {
 	l := &Limiter{
 		t: t, charged: map[account]int64{}, blocked: map[account]time.Time{}, receipts: map[uint64]string{},
-		named: map[name]bool{}, known: map[name]bool{}, asked: map[account]bool{}, keys: map[account]bool{},
+		namesInTest: map[name]bool{}, namesInCode: map[name]bool{}, requestedKeys: map[account]bool{}, deniedKeys: map[account]bool{},
 	}
 	t.Cleanup(l.checkNames)
 	return l
@@ -107,9 +107,9 @@ func (l *Limiter) DenyLimit(rule, limit string, retryAfter time.Duration) {
 func (l *Limiter) deny(d denial) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.named[d.name] = true
+	l.namesInTest[d.name] = true
 	if d.key != nil {
-		l.keys[account{d.rule, *d.key}] = true
+		l.deniedKeys[account{d.rule, *d.key}] = true
 	}
 	l.denials = append(l.denials, d)
 }
@@ -118,7 +118,7 @@ func (l *Limiter) deny(d denial) {
 func (l *Limiter) Allow(rule string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.named[name{rule: rule}] = true
+	l.namesInTest[name{rule: rule}] = true
 	l.denials = slices.DeleteFunc(l.denials, func(d denial) bool { return d.rule == rule })
 }
 
@@ -127,15 +127,15 @@ func (l *Limiter) Allow(rule string) {
 func (l *Limiter) Charged(rule, key string) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.named[name{rule: rule}] = true
+	l.namesInTest[name{rule: rule}] = true
 	return l.charged[account{rule, key}]
 }
 
 // recordNames records that the code under test uses the rule and its limits. l.mu must be held.
-func (l *Limiter) learn(rule *bucket.Rule) {
-	l.known[name{rule: rule.Name()}] = true
+func (l *Limiter) recordNames(rule *bucket.Rule) {
+	l.namesInCode[name{rule: rule.Name()}] = true
 	for _, limit := range slices.Concat(rule.Limits(), rule.Penalties()) {
-		l.known[name{rule.Name(), limit.String()}] = true
+		l.namesInCode[name{rule.Name(), limit.String()}] = true
 	}
 }
 
@@ -147,23 +147,23 @@ func (l *Limiter) checkNames() {
 	defer l.mu.Unlock()
 	for _, route := range catalog.List(l) {
 		if route.Rule != nil {
-			l.learn(route.Rule)
+			l.recordNames(route.Rule)
 		}
 	}
-	for a := range l.keys {
-		if !l.asked[a] {
+	for a := range l.deniedKeys {
+		if !l.requestedKeys[a] {
 			l.t.Errorf("buckettest: the test denies the key %q under the rule %q, but no request had that key", a.key, a.rule)
 		}
 	}
 	limits := map[string][]string{} // limit names by rule name
-	for n := range l.known {
+	for n := range l.namesInCode {
 		if n.limit != "" {
 			limits[n.rule] = append(limits[n.rule], n.limit)
 		}
 	}
-	for n := range l.named {
+	for n := range l.namesInTest {
 		switch {
-		case l.known[n]:
+		case l.namesInCode[n]:
 		case limits[n.rule] == nil:
 			l.t.Errorf("buckettest: the test names the rule %q, but the code under test has only the rules %q", n.rule, slices.Sorted(maps.Keys(limits)))
 		default:

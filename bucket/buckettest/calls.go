@@ -55,7 +55,7 @@ func (l *Limiter) TakeAll(ctx context.Context, charges []bucket.Charge) (bucket.
 		if !isFree {
 			l.add(c.Rule, c.Key, c.Tokens)
 		}
-		d.Receipt = l.issue(c.Rule, c.Key, c.Tokens, isFree)
+		d.Receipt = l.issueReceipt(c.Rule, c.Key, c.Tokens, isFree)
 		decisions[i] = d
 	}
 	return decisions, nil
@@ -139,16 +139,16 @@ func (l *Limiter) Settle(_ context.Context, receipt bucket.Receipt, tokens int64
 	if earlier.Free {
 		tokens = earlier.Tokens
 	}
-	if tokens > earlier.Tokens && hasLog(rule) {
+	if tokens > earlier.Tokens && hasSlidingLog(rule) {
 		return bucket.Decision{}, l.fail("rule %q: %w", rule.Name(), bucket.ErrNoDebt)
 	}
 	l.add(rule, key, tokens-earlier.Tokens)
-	d := l.state(rule, key, 0)
-	d.Receipt = l.issue(rule, key, tokens, earlier.Free)
+	d := l.allowedDecision(rule, key, 0)
+	d.Receipt = l.issueReceipt(rule, key, tokens, earlier.Free)
 	return d, nil
 }
 
-func hasLog(rule *bucket.Rule) bool {
+func hasSlidingLog(rule *bucket.Rule) bool {
 	return slices.ContainsFunc(rule.Limits(), func(l bucket.Limit) bool { return l.Algorithm == bucket.SlidingLog })
 }
 
@@ -172,12 +172,12 @@ func (l *Limiter) Adjust(_ context.Context, rule *bucket.Rule, key string, token
 	if isFree {
 		tokens = 0
 	}
-	if tokens > 0 && hasLog(rule) {
+	if tokens > 0 && hasSlidingLog(rule) {
 		return bucket.Decision{}, l.fail("rule %q: %w", rule.Name(), bucket.ErrNoDebt)
 	}
 	l.add(rule, key, tokens)
-	d := l.state(rule, key, 0)
-	d.Receipt = l.issue(rule, key, max(0, tokens), isFree)
+	d := l.allowedDecision(rule, key, 0)
+	d.Receipt = l.issueReceipt(rule, key, max(0, tokens), isFree)
 	return d, nil
 }
 
@@ -238,7 +238,7 @@ func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, needsSlots bool)
 	if rule == nil || rule.Name() == "" {
 		return l.fail("%w", bucket.ErrNilRule)
 	}
-	l.learn(rule)
+	l.recordNames(rule)
 	switch _, hasSlots := rule.Concurrent(); {
 	case needsSlots && !hasSlots:
 		return l.fail("rule %q: %w", rule.Name(), bucket.ErrNotConcurrencyLimit)
@@ -267,11 +267,11 @@ func (l *Limiter) add(rule *bucket.Rule, key string, tokens int64) {
 	l.charged[a] = max(0, l.charged[a]+min(tokens, math.MaxInt64-l.charged[a]))
 }
 
-func (l *Limiter) issue(rule *bucket.Rule, key string, tokens int64, isFree bool) (r bucket.Receipt) {
-	l.issued++
-	l.receipts[l.issued] = key
+func (l *Limiter) issueReceipt(rule *bucket.Rule, key string, tokens int64, isFree bool) (r bucket.Receipt) {
+	l.lastReceipt++
+	l.receipts[l.lastReceipt] = key
 	*opaque.Receipt(&r) = opaque.ReceiptData{
-		Account: opaque.Account{Issuer: l, Rule: rule, Digest: [2]uint64{l.issued}}, Tokens: tokens, Free: isFree,
+		Account: opaque.Account{Issuer: l, Rule: rule, Digest: [2]uint64{l.lastReceipt}}, Tokens: tokens, Free: isFree,
 	}
 	return r
 }
@@ -280,7 +280,7 @@ func (l *Limiter) issue(rule *bucket.Rule, key string, tokens int64, isFree bool
 func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
 	d, isDenied := l.denialOf(rule, key, tokens)
 	if !isDenied || rule.Mode() == bucket.Off {
-		return l.state(rule, key, tokens)
+		return l.allowedDecision(rule, key, tokens)
 	}
 	if rule.Mode() == bucket.Shadow {
 		d.Allowed, d.WouldDeny = true, true
@@ -305,7 +305,7 @@ func (l *Limiter) denialOf(rule *bucket.Rule, key string, tokens int64) (_ bucke
 	if tokens > rule.Capacity() {
 		return bucket.Decision{Reason: bucket.ByLimit, Limit: smallestLimit(rule), RetryAfter: bucket.Never}, true
 	}
-	l.asked[account{rule.Name(), key}] = true
+	l.requestedKeys[account{rule.Name(), key}] = true
 	for _, d := range slices.Backward(l.denials) {
 		// Deny the key's bucket of final costs too, or OnlyStatus would wait for a refund.
 		isForKey := d.key == nil || key == *d.key || key == spent.Key(*d.key)
@@ -332,7 +332,7 @@ func (l *Limiter) blockedFor(rule *bucket.Rule, key string) time.Duration {
 
 // allowedDecision returns an allowed decision that shows the key's usage plus the given tokens, as
 // if all had been charged just now.
-func (l *Limiter) state(rule *bucket.Rule, key string, more int64) bucket.Decision {
+func (l *Limiter) allowedDecision(rule *bucket.Rule, key string, more int64) bucket.Decision {
 	used := l.charged[account{rule.Name(), key}] + more
 	if rule.Mode() == bucket.Off {
 		used = 0

@@ -40,7 +40,7 @@ func (d *demo) running() []*replica {
 // freezable wraps next so that requests block while the clock is paused. c may be nil.
 func freezable(c *clock.Clock, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		clock.Hold(clock.With(r.Context(), c))
+		clock.WaitWhilePaused(clock.With(r.Context(), c))
 		next.ServeHTTP(w, r)
 	})
 }

@@ -29,7 +29,7 @@ func serve(l net.Listener, h http.Handler, log *slog.Logger) *server {
 	s.http.DisableGeneralOptionsHandler = true // the handler answers "OPTIONS *" with X-Served-By
 	go func() {
 		defer close(s.ended)
-		if err := s.http.Serve(bounded.Listener(l, bounded.Connections(4096, 8))); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(bounded.Listener(l, bounded.MaxConnections(4096, 8))); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("a server has stopped", "address", l.Addr(), "error", err)
 		}
 	}()

@@ -104,8 +104,8 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	// Together, the servers use less than half of the process's file descriptor limit. The rest is
 	// left for the cluster.
 	servers := []server{
-		httpServer("listen", o.listen, bounded.Connections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
-		httpServer("ops", o.operations, bounded.Connections(64, 16), bounded.HTTPServer(operations, log)),
+		httpServer("listen", o.listen, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
+		httpServer("ops", o.operations, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)),
 	}
 	if o.envoy == "" {
 		return servers, nil

@@ -84,7 +84,7 @@ func untilWindowEnds(l bucket.Limit) time.Duration {
 		return l.Per
 	}
 	now := limit.Time{Wall: time.Now().UnixNano()}
-	return time.Duration(window.Until(window.Charge(limit.State{}, 1, now), 0, now))
+	return time.Duration(window.TimeUntilUsage(window.Charge(limit.State{}, 1, now), 0, now))
 }
 
 // headers returns the response headers, which describe a single part: the part with the longest

@@ -19,7 +19,7 @@ const (
 
 // MaxConnections returns a connection limit: 1/n of the process's limit on open files, but no more
 // than most.
-func Connections(most, n int) int {
+func MaxConnections(most, n int) int {
 	return int(max(1, min(uint64(most), fileLimit()/uint64(n))))
 }
 
@@ -36,7 +36,7 @@ func Listener(l net.Listener, n int) net.Listener {
 type listener struct {
 	net.Listener
 	sem       chan struct{} // semaphore, held by each connection until the server closes it
-	events    atomic.Uint64 // sequence number of the last read or write on any connection
+	eventSeq  atomic.Uint64 // sequence number of the last read or write on any connection
 	closed    chan struct{}
 	closeOnce sync.Once
 
@@ -118,7 +118,7 @@ type conn struct {
 	closeOnce sync.Once
 }
 
-func (c *conn) touch() { c.lastEvent.Store(c.listener.events.Add(1)) }
+func (c *conn) touch() { c.lastEvent.Store(c.listener.eventSeq.Add(1)) }
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)

@@ -21,12 +21,12 @@ func Log(log *slog.Logger) *slog.Logger {
 func Attrs(args ...any) []slog.Attr {
 	var attrs []slog.Attr
 	for _, a := range slog.Group("", args...).Value.Group() {
-		attrs = append(attrs, cut(a))
+		attrs = append(attrs, truncateAttr(a))
 	}
 	return attrs
 }
 
-func cut(a slog.Attr) slog.Attr {
+func truncateAttr(a slog.Attr) slog.Attr {
 	if text := a.Value.Resolve().String(); len(text) > MaxText {
 		return slog.String(a.Key, Text(text))
 	}
@@ -45,7 +45,7 @@ func (h logHandler) Handle(ctx context.Context, r slog.Record) error {
 	}
 	short := slog.NewRecord(r.Time, r.Level, Text(r.Message), r.PC)
 	for a := range r.Attrs {
-		short.AddAttrs(cut(a))
+		short.AddAttrs(truncateAttr(a))
 	}
 	if dropped > 0 {
 		short.AddAttrs(slog.Int64("dropped", dropped))

@@ -16,9 +16,9 @@ import (
 
 // Clock simulates the wall clock and the pauses of one process. It is safe for concurrent use.
 type Clock struct {
-	ahead     atomic.Int64                  // the sum of all steps and suspensions
-	suspended atomic.Int64                  // the sum of all suspensions
-	resumed   atomic.Pointer[chan struct{}] // closed at the end of the pause; nil while the process runs
+	wallOffset atomic.Int64                  // the sum of all steps and suspensions
+	suspended  atomic.Int64                  // the sum of all suspensions
+	resumed    atomic.Pointer[chan struct{}] // closed at the end of the pause; nil while the process runs
 }
 
 type contextKey struct{}
@@ -42,12 +42,12 @@ func (c *Clock) wallAt(now time.Time) time.Time {
 	if c == nil {
 		return now
 	}
-	return now.Add(time.Duration(c.ahead.Load()))
+	return now.Add(time.Duration(c.wallOffset.Load()))
 }
 
 // Step sets the wall clock forwards, or backwards if d is negative. The monotonic clock doesn't
 // change.
-func (c *Clock) Step(d time.Duration) { c.ahead.Add(int64(d)) }
+func (c *Clock) Step(d time.Duration) { c.wallOffset.Add(int64(d)) }
 
 // Suspend lets the time d pass at once, as if the machine had slept: the monotonic clock and the
 // timers of package time miss it.
@@ -81,7 +81,7 @@ func (c *Clock) Resume() {
 
 // WaitWhilePaused blocks while the Clock of ctx is paused, or until ctx ends. Call it without a
 // lock: simulated time stands still as long as a goroutine waits for a mutex.
-func Hold(ctx context.Context) {
+func WaitWhilePaused(ctx context.Context) {
 	c := From(ctx)
 	if c == nil {
 		return

@@ -19,7 +19,7 @@ const minJump = 50 * time.Millisecond
 type Timeline struct {
 	clock   *Clock
 	started time.Time
-	stepped func(epoch int64, now Instant)
+	onStep  func(epoch int64, now Instant)
 
 	epoch     atomic.Int64 // the wall clock at time 0
 	suspended atomic.Int64 // nanoseconds of suspension since the start
@@ -30,8 +30,8 @@ type Timeline struct {
 
 // NewTimeline returns a Timeline at time 0. c may be nil. After a step of the wall clock, the next
 // call of Now calls onStep with the new Epoch and the current time. onStep must not call Now.
-func NewTimeline(c *Clock, stepped func(epoch int64, now Instant)) *Timeline {
-	t := &Timeline{clock: c, started: time.Now(), stepped: stepped, suspendedBefore: c.suspendedTime()}
+func NewTimeline(c *Clock, onStep func(epoch int64, now Instant)) *Timeline {
+	t := &Timeline{clock: c, started: time.Now(), onStep: onStep, suspendedBefore: c.suspendedTime()}
 	t.epoch.Store(c.wallAt(t.started).UnixNano())
 	return t
 }
@@ -71,7 +71,7 @@ func (t *Timeline) adjust() (now Instant) {
 	// preempted between reading the two clocks.
 	now, epoch := t.read()
 	if t.hasJumped(epoch) {
-		t.stepped(epoch, now) // before storing the epoch, so that other callers of Now wait
+		t.onStep(epoch, now) // before storing the epoch, so that other callers of Now wait
 		t.epoch.Store(epoch)
 		now, _ = t.read()
 	}

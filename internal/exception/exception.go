@@ -16,7 +16,7 @@ type Exception struct {
 	Key    string // a key, an address, or a network such as 10.0.0.0/8
 	Change bucket.Change
 
-	wider *Exception // the next weaker exception that also covers Key, or nil
+	weaker *Exception // the next weaker exception that also covers Key, or nil
 }
 
 // Changes returns all changes for the keys of e, the weakest first. e may be nil.
@@ -24,15 +24,15 @@ func (e *Exception) Changes() []bucket.Change {
 	if e == nil {
 		return nil
 	}
-	return append(e.wider.Changes(), e.Change)
+	return append(e.weaker.Changes(), e.Change)
 }
 
 // table holds the exceptions of one rule. It is immutable.
 type table struct {
-	all       []Exception
-	byKey     map[string]*Exception
-	byNetwork map[netip.Prefix]*Exception
-	lengths   []int // the distinct prefix lengths in byNetwork, in ascending order
+	all           []Exception
+	byKey         map[string]*Exception
+	byNetwork     map[netip.Prefix]*Exception
+	prefixLengths []int // the distinct prefix lengths in byNetwork, in ascending order
 }
 
 // Attach gives a rule its exceptions. The rule must not be in use yet. Of two exceptions for one
@@ -45,9 +45,9 @@ func Attach(rule *bucket.Rule, all []Exception) {
 	slices.SortStableFunc(t.all, func(a, b Exception) int { return cmp.Compare(Network(a.Key).Bits(), Network(b.Key).Bits()) })
 	for i := range t.all {
 		e := &t.all[i]
-		e.wider = t.find(e.Key)
+		e.weaker = t.find(e.Key)
 		if network := Network(e.Key); network.IsValid() {
-			t.byNetwork[network], t.lengths = e, slices.Compact(append(t.lengths, network.Bits()))
+			t.byNetwork[network], t.prefixLengths = e, slices.Compact(append(t.prefixLengths, network.Bits()))
 		} else {
 			t.byKey[e.Key] = e
 		}
@@ -72,11 +72,11 @@ func List(rule *bucket.Rule) []Exception {
 }
 
 func (t *table) find(key string) *Exception {
-	if e := t.byKey[key]; e != nil || len(t.lengths) == 0 {
+	if e := t.byKey[key]; e != nil || len(t.prefixLengths) == 0 {
 		return e
 	}
 	client := Network(key)
-	for _, length := range slices.Backward(t.lengths) {
+	for _, length := range slices.Backward(t.prefixLengths) {
 		if length > client.Bits() {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 // maxGroupDuration is how long the handlers of one group may occupy the processors; after a slower
 // group the size is halved. It exceeds the throttling pause under a CPU limit, which is up to 100
 // ms.
-const groupTimeout = 150 * time.Millisecond
+const maxGroupDuration = 150 * time.Millisecond
 
 // A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
 //
@@ -27,8 +27,8 @@ const groupTimeout = 150 * time.Millisecond
 type Gate struct {
 	Monitor *Monitor
 
-	waited Peak // the longest recent wait at the gate
-	size   int  // size of the next group; 0 means 1. Only releaseLoop uses it
+	peakWait  Peak // the longest recent wait at the gate
+	groupSize int  // size of the next group; 0 means 1. Only releaseLoop uses it
 
 	mu          sync.Mutex
 	waiting     list.List // a chan *sync.WaitGroup per caller, on which it receives its group
@@ -40,7 +40,7 @@ type Gate struct {
 func (g *Gate) IsOpen() bool {
 	// Stay closed while callers wait long: the run queue is then short only because the gate holds
 	// the backlog.
-	hasBacklog := g.waited.Get() >= starvedDelay
+	hasBacklog := g.peakWait.Get() >= starvedDelay
 	return !hasBacklog && !g.Monitor.IsStarved()
 }
 
@@ -49,7 +49,7 @@ func (g *Gate) Wait(ctx context.Context) error {
 	began, turn := time.Now(), make(chan *sync.WaitGroup, 1)
 	elem, isFirst := g.enqueue(turn)
 	if isFirst {
-		go g.release() // exits when no caller waits
+		go g.releaseLoop() // exits when no caller waits
 	}
 	select {
 	case group := <-turn:
@@ -57,7 +57,7 @@ func (g *Gate) Wait(ctx context.Context) error {
 	case <-ctx.Done():
 		g.leave(elem, turn)
 	}
-	g.waited.Add(time.Since(began))
+	g.peakWait.Add(time.Since(began))
 	return ctx.Err()
 }
 
@@ -80,7 +80,7 @@ func (g *Gate) leave(elem *list.Element, turn chan *sync.WaitGroup) {
 }
 
 // releaseLoop releases callers group by group until none waits, and adapts the group size.
-func (g *Gate) release() {
+func (g *Gate) releaseLoop() {
 	for {
 		var group sync.WaitGroup
 		began := time.Now()
@@ -92,10 +92,10 @@ func (g *Gate) release() {
 		took := time.Since(began)
 		otherWork := g.Monitor.Yield()
 		switch {
-		case took > groupTimeout+otherWork:
-			g.size = n / 2
-		case n >= g.size:
-			g.size = n + 1 + n/2
+		case took > maxGroupDuration+otherWork:
+			g.groupSize = n / 2
+		case n >= g.groupSize:
+			g.groupSize = n + 1 + n/2
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (g *Gate) release() {
 func (g *Gate) releaseGroup(group *sync.WaitGroup) (n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	n = min(g.waiting.Len(), max(g.size, 1))
+	n = min(g.waiting.Len(), max(g.groupSize, 1))
 	group.Add(n)
 	for range n {
 		g.waiting.Remove(g.waiting.Front()).(chan *sync.WaitGroup) <- group

@@ -17,7 +17,7 @@ const (
 )
 
 // maxZoneLen is the maximum length of a time zone name. The longest real name has 32 bytes.
-const maxZone = 64
+const maxZoneLen = 64
 
 // calendar computes the windows of a fixedWindow with Calendar: days, weeks, months or years.
 //
@@ -38,7 +38,7 @@ func newCalendar(s Spec) (calendar, error) {
 	if s.FirstDay > 31 || s.FirstDay > 0 && unit != month {
 		return calendar{}, fmt.Errorf("limit: no window of %v begins on day %d", unit, s.FirstDay)
 	}
-	if len(s.Zone) > maxZone || s.Zone == "UTC" || s.Zone == "Local" { // UTC must be written as ""
+	if len(s.Zone) > maxZoneLen || s.Zone == "UTC" || s.Zone == "Local" { // UTC must be written as ""
 		return calendar{}, fmt.Errorf("limit: invalid time zone name: %q", s.Zone)
 	}
 	zone, err := loadZone(s.Zone)
@@ -51,26 +51,26 @@ func newCalendar(s Spec) (calendar, error) {
 // zoneCache caches the results of time.LoadLocation, which reads a file and allocates some
 // kilobytes each time. A service may have a rule for each tenant. The entries never change, and
 // there are about 600 zones.
-var zones sync.Map // map[string]*time.Location
+var zoneCache sync.Map // map[string]*time.Location
 
 func loadZone(name string) (*time.Location, error) {
-	if zone, ok := zones.Load(name); ok {
+	if zone, ok := zoneCache.Load(name); ok {
 		return zone.(*time.Location), nil
 	}
 	zone, err := time.LoadLocation(name)
 	// Cache only clean paths. One zone file has countless other spellings, which could fill the
 	// cache.
 	if err == nil && (name == "" || name == path.Clean(name)) {
-		zones.Store(name, zone)
+		zoneCache.Store(name, zone)
 	}
 	return zone, err
 }
 
-func (c calendar) left(t Time) int64 {
+func (c calendar) timeLeft(t Time) int64 {
 	now := time.Unix(0, t.Wall)
-	end := c.begin(now, 1)
+	end := c.windowStart(now, 1)
 	for n := 2; !end.After(now); n++ { // loops if the clocks were set back across midnight
-		end = c.begin(now, n)
+		end = c.windowStart(now, n)
 	}
 	return int64(end.Sub(now))
 }
@@ -79,11 +79,11 @@ func (c calendar) left(t Time) int64 {
 // time half a unit after wall, which tolerates clock skew between replicas.
 func (c calendar) length(wall, n int64) int64 {
 	middle := time.Unix(0, wall+int64(c.unit)/2)
-	return int64(c.begin(middle, int(n)).Sub(c.begin(middle, 0)))
+	return int64(c.windowStart(middle, int(n)).Sub(c.windowStart(middle, 0)))
 }
 
 // windowStart returns the start of the n-th window after the one that contains t's local date.
-func (c calendar) begin(t time.Time, n int) time.Time {
+func (c calendar) windowStart(t time.Time, n int) time.Time {
 	t = t.In(c.zone)
 	y, m, d := t.Date()
 	switch c.unit {
@@ -91,29 +91,29 @@ func (c calendar) begin(t time.Time, n int) time.Time {
 		sinceMonday := (int(t.Weekday()) + 6) % 7
 		d += 7*n - sinceMonday
 	case month:
-		if d < c.beginOfMonth(y, m) {
+		if d < c.startDayIn(y, m) {
 			n--
 		}
 		m += time.Month(n)
-		d = c.beginOfMonth(y, m)
+		d = c.startDayIn(y, m)
 	case year:
 		y, m, d = y+n, time.January, 1
 	default:
 		d += n
 	}
-	return c.first(time.Date(y, m, d, 0, 0, 0, 0, time.UTC))
+	return c.firstTimeShowing(time.Date(y, m, d, 0, 0, 0, 0, time.UTC))
 }
 
 // startDayIn returns the day on which a window begins in a month: firstDay, or the last day of a
 // shorter month.
-func (c calendar) beginOfMonth(y int, m time.Month) int {
+func (c calendar) startDayIn(y int, m time.Month) int {
 	return min(c.firstDay, time.Date(y, m+1, 0, 0, 0, 0, 0, time.UTC).Day())
 }
 
 // firstTimeShowing returns the first instant at which the zone's local time is at or after shown,
 // whose own zone must be UTC. The search starts two days earlier, and steps from one zone
 // transition to the next.
-func (c calendar) first(shown time.Time) time.Time {
+func (c calendar) firstTimeShowing(shown time.Time) time.Time {
 	t := shown.AddDate(0, 0, -2).In(c.zone)
 	for {
 		_, offset := t.Zone()

@@ -30,7 +30,7 @@ func TestCalendarWindows(t *testing.T) {
 		{day, "America/Havana", "2018-11-04T04:30:00Z", "2018-11-05T05:00:00Z"},
 		{day, "America/St_Johns", "2006-10-29T02:29:00Z", "2006-10-29T02:30:00Z"}, // the clocks go back at 00:01
 		{day, "America/St_Johns", "2006-10-29T02:32:00Z", "2006-10-30T03:30:00Z"}, // and show the day that is over
-		{day, "Europe/Berlin", "2040-12-31T12:00:00Z", "2040-12-31T23:00:00Z"},    // see calendar.first
+		{day, "Europe/Berlin", "2040-12-31T12:00:00Z", "2040-12-31T23:00:00Z"},    // see calendar.firstTimeShowing
 		{day, "Europe/Berlin", "2040-12-31T23:30:00Z", "2041-01-01T23:00:00Z"},
 		{week, "", "2026-11-26T20:00:00Z", "2026-11-30T00:00:00Z"},
 		{week, "", "2026-11-30T00:00:00Z", "2026-12-07T00:00:00Z"},
@@ -154,7 +154,7 @@ func TestCalendarAgainstTheClock(t *testing.T) {
 			t.Fatal(err)
 		}
 		now := time.Unix(rapid.Int64Range(0, 80*365*86400).Draw(t, "second"), rapid.Int64Range(0, 1e9-1).Draw(t, "nano")).In(c.zone)
-		end := now.Add(time.Duration(c.left(Time{Wall: now.UnixNano()})))
+		end := now.Add(time.Duration(c.timeLeft(Time{Wall: now.UnixNano()})))
 		latest := dateNumber(now.Add(-24*time.Hour), per, firstDay) // clocks that were put back over midnight show the past
 		for m := now.Add(-24 * time.Hour); m.Before(end); m = m.Add(time.Minute) {
 			latest = max(latest, dateNumber(m, per, firstDay))

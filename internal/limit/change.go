@@ -77,12 +77,12 @@ func (b Bucket) Take(p *Part, n int64, t Time) (next Bucket, wait int64) {
 	if !p.canHold(n) {
 		return b, math.MaxInt64
 	}
-	most := p.Spec.Burst - p.Kept - n // the largest usage with which the request passes
-	wait = next.Part.Until(next.State, most, t)
+	most := p.Spec.Burst - p.Reserved - n // the largest usage with which the request passes
+	wait = next.Part.TimeUntilUsage(next.State, most, t)
 	if wait == 0 {
 		return next.Charge(n, t), 0
 	}
-	if formerWait := b.Part.Until(b.State, most, t); formerWait <= wait {
+	if formerWait := b.Part.TimeUntilUsage(b.State, most, t); formerWait <= wait {
 		return b, formerWait
 	}
 	return next, wait
@@ -96,7 +96,7 @@ func (b Bucket) Charge(n int64, t Time) Bucket {
 // MayIgnoreRefund reports whether a valid refund might have no effect. That can happen after the
 // bucket moved between replicas: the transit time shifts its window, so a charge from the start of
 // the window seems to belong to the previous one.
-func (b Bucket) MayIgnore(r Receipt, t Time) bool {
+func (b Bucket) MayIgnoreRefund(r Receipt, t Time) bool {
 	if !r.HasMoved || b.IsFull(t.Now) || b.Part.IsSteady() {
 		return false
 	}

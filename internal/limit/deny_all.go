@@ -7,7 +7,7 @@ import "math"
 // limit.
 type denyAll struct{}
 
-func (denyAll) Until(State, int64, Time) int64           { return math.MaxInt64 }
+func (denyAll) TimeUntilUsage(State, int64, Time) int64  { return math.MaxInt64 }
 func (denyAll) Charge(State, int64, Time) State          { return State{} }
 func (denyAll) AddLate(State, State, int64, Time) State  { return State{} }
 func (denyAll) Refund(State, int64, Receipt, Time) State { return State{} }

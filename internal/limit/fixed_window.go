@@ -20,18 +20,18 @@ func newFixedWindow(s Spec) (Algorithm, error) {
 	return &fixedWindow{s, c}, err
 }
 
-func (f *fixedWindow) Until(s State, most int64, t Time) int64 {
+func (f *fixedWindow) TimeUntilUsage(s State, most int64, t Time) int64 {
 	used, end := f.current(s, t)
 	excess := used - most
 	if excess <= 0 {
 		return 0
 	}
-	return f.after(end, (excess-1)/f.Count, t) - t.Now
+	return f.endAfter(end, (excess-1)/f.Count, t) - t.Now
 }
 
 func (f *fixedWindow) Charge(s State, n int64, t Time) State {
 	used, end := f.current(s, t)
-	return f.state(add(used, n), end, t)
+	return f.state(saturatingAdd(used, n), end, t)
 }
 
 // AddLate implements Algorithm. Even if s is full, it uses s.FullAt as the end of the bucket's last
@@ -48,13 +48,13 @@ func (f *fixedWindow) AddLate(s, late State, n int64, t Time) State {
 	if f.isEarlierWindow(end - lateEnd) {
 		return s
 	}
-	return f.state(add(used, n), end, t)
+	return f.state(saturatingAdd(used, n), end, t)
 }
 
 func (f *fixedWindow) Refund(s State, n int64, r Receipt, t Time) State {
 	used, end := f.current(s, t)
-	elapsed := t.Now - f.after(end, -1, t)
-	return f.state(used-min(n, f.stillCounts(r.Tokens, f.windowsSince(r, elapsed))), end, t)
+	elapsed := t.Now - f.endAfter(end, -1, t)
+	return f.state(used-min(n, f.outstandingAfter(r.Tokens, f.windowsSince(r, elapsed))), end, t)
 }
 
 func (f *fixedWindow) Used(s State, t Time) int64 {
@@ -77,10 +77,10 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	case f.FollowsClock() || old.FollowsClock():
 		// Don't keep the old start: a clock-aligned window began before its first request, so
 		// counting from there would return tokens for a time in which they weren't used.
-		end = t.Now + f.left(t)
+		end = t.Now + f.timeLeft(t)
 	default:
 		// If this end is in the past, each window that ended has returned Count tokens.
-		end = old.after(end, -1, t) + f.Per
+		end = old.endAfter(end, -1, t) + f.Per
 	}
 	return f.state(used, end, t)
 }
@@ -88,12 +88,12 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 // current returns the usage in the window that contains t, and the end of the window.
 func (f *fixedWindow) current(s State, t Time) (used, end int64) {
 	if s.IsFull(t.Now) {
-		return 0, t.Now + f.left(t)
+		return 0, t.Now + f.timeLeft(t)
 	}
 	used = int64(s.Detail)
 	windows := int((used - 1) / f.Count) // the number of later windows that the usage carries over to
-	left := sort.Search(windows, func(i int) bool { return f.after(s.FullAt, int64(-i-1), t) <= t.Now })
-	return used - int64(windows-left)*f.Count, f.after(s.FullAt, int64(-left), t)
+	left := sort.Search(windows, func(i int) bool { return f.endAfter(s.FullAt, int64(-i-1), t) <= t.Now })
+	return used - int64(windows-left)*f.Count, f.endAfter(s.FullAt, int64(-left), t)
 }
 
 // state returns the state for a usage in the window that ends at end.
@@ -104,13 +104,13 @@ func (f *fixedWindow) state(used, end int64, t Time) State {
 	if used > f.Count {
 		used = min(used, f.maxUsed())
 	}
-	return State{FullAt: f.after(end, (used-1)/f.Count, t), Detail: uint64(used)}
+	return State{FullAt: f.endAfter(end, (used-1)/f.Count, t), Detail: uint64(used)}
 }
 
 // endAfter returns the end of the n-th window after the one that ends at end. n may be negative.
-func (f *fixedWindow) after(end, n int64, t Time) int64 {
+func (f *fixedWindow) endAfter(end, n int64, t Time) int64 {
 	if n == 0 {
 		return end
 	}
-	return add(end, f.length(t.Wall+end-t.Now, n))
+	return saturatingAdd(end, f.length(t.Wall+end-t.Now, n))
 }

@@ -47,7 +47,7 @@ func drawPartOf(t *rapid.T, kind Kind) *Part {
 	case TokenBucket, LeakyBucket:
 		s.Burst = rapid.OneOf(rapid.Just(s.Count), rapid.Int64Range(1, 30)).Draw(t, "burst")
 	case SlidingLog:
-		s.Count = min(s.Count, maxLog)
+		s.Count = min(s.Count, maxLogLen)
 	case SlidingWindow:
 		s.Aligned = rapid.Bool().Draw(t, "aligned")
 	case FixedWindow:

@@ -9,9 +9,9 @@ import (
 
 // Part is one limit or penalty of a rule, ready for use.
 type Part struct {
-	ID   uint64 // distinguishes the buckets of one key; independent of Count and Burst
-	Spec Spec
-	Kept int64 // tokens that every request must leave in the bucket; at least 0
+	ID       uint64 // distinguishes the buckets of one key; independent of Count and Burst
+	Spec     Spec
+	Reserved int64 // tokens that every request must leave in the bucket; at least 0
 	Algorithm
 
 	spec unique.Handle[Spec]
@@ -47,7 +47,7 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	if !p.canHold(n) {
 		return s, math.MaxInt64
 	}
-	wait = p.Until(s, p.Spec.Burst-p.Kept-n, t)
+	wait = p.TimeUntilUsage(s, p.Spec.Burst-p.Reserved-n, t)
 	if wait > 0 {
 		return s, wait
 	}
@@ -67,7 +67,7 @@ func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 	case p.IsSteady():
 		return max(0, wait-p.Charge(State{}, more, Time{}).FullAt)
 	case isFixed && p.Spec.Calendar: // calendar windows vary in length, so look up this one's end
-		return min(wait, window.left(t))
+		return min(wait, window.timeLeft(t))
 	case isFixed: // no token comes back before the end of the window
 		return (wait-1)%p.Spec.Per + 1
 	}
@@ -75,7 +75,7 @@ func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 }
 
 // canHold reports whether a full bucket would allow a request for n tokens.
-func (p *Part) canHold(n int64) bool { return p.Spec.Burst > 0 && n <= p.Spec.Burst-p.Kept }
+func (p *Part) canHold(n int64) bool { return p.Spec.Burst > 0 && n <= p.Spec.Burst-p.Reserved }
 
 // Merge returns the state with the larger usage at the time t. Two states of one bucket meet only
 // after a network split. Merge is commutative, associative and idempotent.

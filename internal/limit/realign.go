@@ -4,10 +4,10 @@ import "time"
 
 const (
 	// maxClockSkew is how far the clocks of two healthy replicas may differ.
-	clockError = int64(time.Second)
+	maxClockSkew = int64(time.Second)
 	// maxStepBack is how far the clock may step back across a window boundary without reopening the
 	// previous window.
-	maxRepeat = int64(time.Minute)
+	maxStepBack = int64(time.Minute)
 )
 
 // Realign returns the state after the wall clock jumped by step nanoseconds. t holds the new wall
@@ -18,14 +18,14 @@ func (p *Part) Realign(s State, step int64, t Time) State {
 		return s
 	}
 	used, end := f.current(s, t)
-	offset := end - (t.Now + f.left(t))
-	if max(offset, -offset) < min(clockError, max(step, -step)/2) {
+	offset := end - (t.Now + f.timeLeft(t))
+	if max(offset, -offset) < min(maxClockSkew, max(step, -step)/2) {
 		// The window is aligned already. The bucket came from a replica whose clock was right, or
 		// was corrected first.
 		return s
 	}
 	// Cap the window's end: a clock that was far ahead must not lock the key out until that date.
-	grace := min(maxRepeat, f.Per/2)
+	grace := min(maxStepBack, f.Per/2)
 	soon := Time{Now: t.Now + grace, Wall: t.Wall + grace}
-	return f.state(used, min(end-step, soon.Now+f.left(soon)), t)
+	return f.state(used, min(end-step, soon.Now+f.timeLeft(soon)), t)
 }

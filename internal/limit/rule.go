@@ -16,19 +16,19 @@ const MaxParts = 8
 // Rule is the part of a rule that the owner of a key needs: IDs and parameters, but no names. It is
 // immutable.
 type Rule struct {
-	Parts     []Part // the limits, then the penalties
-	Penalties int    // the number of penalties at the end of Parts
-	Yields    bool   // some limit has Reserved tokens
-	Encoded   string // wire form, read by DecodeRule; equal for equivalent rules
+	Parts         []Part // the limits, then the penalties
+	Penalties     int    // the number of penalties at the end of Parts
+	IsLowPriority bool   // some limit has Reserved tokens
+	Encoded       string // wire form, read by DecodeRule; equal for equivalent rules
 	// Slack is the number of tokens of a key that all askers together may admit before the owner
 	// knows. The owner doesn't need it, so it isn't encoded. Set it before the rule is used.
 	Slack int64
 
-	share atomic.Pointer[share]
+	lastShare atomic.Pointer[cachedShare]
 }
 
 // cachedShare is the last result of Rule.Share.
-type share struct {
+type cachedShare struct {
 	replicas int
 	rule     *Rule
 }
@@ -56,13 +56,13 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 			return nil, fmt.Errorf("limit: two parts of a rule have the ID %#x", p.ID)
 		case p.Spec.Kind == Concurrent && len(parts) > 1:
 			return nil, errors.New("limit: a Concurrent limit must be alone in its rule")
-		case p.Kept < 0 || p.Kept > p.Spec.Burst, p.Kept > 0 && isPenalty:
-			return nil, fmt.Errorf("limit: a request can't leave %d of %d tokens", p.Kept, p.Spec.Burst)
+		case p.Reserved < 0 || p.Reserved > p.Spec.Burst, p.Reserved > 0 && isPenalty:
+			return nil, fmt.Errorf("limit: a request can't leave %d of %d tokens", p.Reserved, p.Spec.Burst)
 		case p.Spec.Count == 0 && isPenalty:
 			return nil, errors.New("limit: a penalty of 0 tokens would deny every request")
 		}
 		p.spec = unique.Make(p.Spec)
-		r.Yields = r.Yields || p.Kept > 0
+		r.IsLowPriority = r.IsLowPriority || p.Reserved > 0
 		p.code(&encoded, &isPenalty)
 	}
 	r.Encoded = string(encoded.B)
@@ -76,18 +76,18 @@ func (r *Rule) Share(replicas int) *Rule {
 	if replicas <= 1 {
 		return r
 	}
-	if last := r.share.Load(); last != nil && last.replicas == replicas {
+	if last := r.lastShare.Load(); last != nil && last.replicas == replicas {
 		return last.rule
 	}
 	parts := slices.Clone(r.Parts)
 	for i := range parts {
 		parts[i].Spec = parts[i].Spec.share(int64(replicas))
-		parts[i].Kept /= int64(replicas)
+		parts[i].Reserved /= int64(replicas)
 	}
 	rule, err := NewRule(parts, r.Penalties)
 	if err != nil {
 		return r // a time zone file became unreadable after r was built
 	}
-	r.share.Store(&share{replicas, rule})
+	r.lastShare.Store(&cachedShare{replicas, rule})
 	return rule
 }

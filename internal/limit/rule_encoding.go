@@ -10,7 +10,7 @@ import (
 
 // MaxRuleBytes bounds the length of Rule.Encoded. After the version, each part has an ID, four
 // large numbers, six single bytes and a zone.
-const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZone)
+const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZoneLen)
 
 // code encodes or decodes one Part of Rule.Encoded.
 func (p *Part) code(c *wire.Codec, isPenalty *bool) {
@@ -20,7 +20,7 @@ func (p *Part) code(c *wire.Codec, isPenalty *bool) {
 	wire.Number(c, &p.Spec.Count)
 	wire.Number(c, &p.Spec.Per)
 	wire.Number(c, &p.Spec.Burst)
-	wire.Number(c, &p.Kept)
+	wire.Number(c, &p.Reserved)
 	wire.Flag(c, &p.Spec.Aligned)
 	wire.Flag(c, &p.Spec.Calendar)
 	wire.Number(c, &p.Spec.FirstDay)

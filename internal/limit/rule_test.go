@@ -52,7 +52,7 @@ func TestDecodedRuleIsTheSame(t *testing.T) {
 			specs[i] = drawPart(t).Spec
 		}
 		r := newRule(t, rapid.IntRange(0, len(specs)-1).Draw(t, "penalties"), specs...)
-		r.Parts[0].Kept = rapid.Int64Range(0, specs[0].Burst).Draw(t, "kept")
+		r.Parts[0].Reserved = rapid.Int64Range(0, specs[0].Burst).Draw(t, "kept")
 		r, err := NewRule(r.Parts, r.Penalties)
 		if err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestDecodedRuleIsTheSame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		same := func(a, b Part) bool { return a.ID == b.ID && a.Spec == b.Spec && a.Kept == b.Kept }
+		same := func(a, b Part) bool { return a.ID == b.ID && a.Spec == b.Spec && a.Reserved == b.Reserved }
 		if !slices.EqualFunc(r.Parts, decoded.Parts, same) || r.Penalties != decoded.Penalties || r.Encoded != decoded.Encoded {
 			t.Fatalf("DecodeRule() = %+v, want %+v", decoded, r)
 		}

@@ -9,7 +9,7 @@ import (
 // token is back after the time Per. A SlidingLog never has a debt.
 type slidingLog struct{ Spec }
 
-func (l *slidingLog) Until(s State, used int64, t Time) int64 {
+func (l *slidingLog) TimeUntilUsage(s State, used int64, t Time) int64 {
 	log := l.current(s, t)
 	excess := int64(len(log)) - used
 	if excess <= 0 {
@@ -58,7 +58,7 @@ func (l *slidingLog) Used(s State, t Time) int64 { return int64(len(l.current(s,
 func (l *slidingLog) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*slidingLog)
 	if !ok {
-		return l.append(nil, min(from.Used(s, t), maxLog), t)
+		return l.append(nil, min(from.Used(s, t), maxLogLen), t)
 	}
 	return l.state(l.current(l.state(old.current(s, t)), t))
 }

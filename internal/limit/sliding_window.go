@@ -10,18 +10,18 @@ type slidingWindow struct{ periodicWindows }
 
 // windowPair holds the tokens charged in the previous and the current window.
 type windowPair struct {
-	before, current int64
-	elapsed         int64 // nanoseconds since the current window began
+	previous, current int64
+	elapsed           int64 // nanoseconds since the current window began
 }
 
-func (w *slidingWindow) Until(s State, used int64, t Time) int64 {
+func (w *slidingWindow) TimeUntilUsage(s State, used int64, t Time) int64 {
 	p := w.pair(s, t)
-	return max(0, w.until(p, used)-p.elapsed)
+	return max(0, w.elapsedAtUsage(p, used)-p.elapsed)
 }
 
 func (w *slidingWindow) Charge(s State, n int64, t Time) State {
 	p := w.pair(s, t)
-	p.current = add(p.current, n)
+	p.current = saturatingAdd(p.current, n)
 	return w.state(p, t)
 }
 
@@ -35,30 +35,30 @@ func (w *slidingWindow) AddLate(s, late State, n int64, t Time) State {
 		if others > l.current {
 			return s
 		}
-		return w.state(windowPair{l.before, current, l.elapsed}, t)
+		return w.state(windowPair{l.previous, current, l.elapsed}, t)
 	}
 	p := w.pair(s, t)
 	if w.isEarlierWindow(l.elapsed - p.elapsed) {
 		return s
 	}
-	p.current = add(p.current, current)
+	p.current = saturatingAdd(p.current, current)
 	return w.state(p, t)
 }
 
 func (w *slidingWindow) Refund(s State, n int64, r Receipt, t Time) State {
 	p := w.pair(s, t)
 	windows := w.windowsSince(r, p.elapsed)
-	current := min(n, w.stillCounts(r.Tokens, windows))
+	current := min(n, w.outstandingAfter(r.Tokens, windows))
 	p.current = max(0, p.current-current)
 	if windows > 0 {
-		p.before = max(0, p.before-min(n-current, w.stillCounts(r.Tokens, windows-1)))
+		p.previous = max(0, p.previous-min(n-current, w.outstandingAfter(r.Tokens, windows-1)))
 	}
 	return w.state(p, t)
 }
 
 func (w *slidingWindow) Used(s State, t Time) int64 {
 	p := w.pair(s, t)
-	return p.current + p.before - mulDiv(p.before, p.elapsed, w.Per)
+	return p.current + p.previous - mulDiv(p.previous, p.elapsed, w.Per)
 }
 
 // Convert keeps the beginning of the window. So aligned windows with another Per are
@@ -70,7 +70,7 @@ func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 	}
 	p := old.pair(s, t)
 	if old.Per != w.Per { // fold in the previous window, whose weight would change
-		p = w.next(windowPair{current: old.Used(s, t), elapsed: p.elapsed}, p.elapsed/w.Per)
+		p = w.advance(windowPair{current: old.Used(s, t), elapsed: p.elapsed}, p.elapsed/w.Per)
 	}
 	return w.state(p, t)
 }
@@ -78,44 +78,44 @@ func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 // pair returns the windows at the time t.
 func (w *slidingWindow) pair(s State, t Time) windowPair {
 	if s.IsFull(t.Now) {
-		return windowPair{elapsed: w.Per - w.left(t)}
+		return windowPair{elapsed: w.Per - w.timeLeft(t)}
 	}
-	p := windowPair{before: int64(s.Before), current: int64(s.Detail)}
-	begin := s.FullAt - w.until(p, 0)
+	p := windowPair{previous: int64(s.Before), current: int64(s.Detail)}
+	begin := s.FullAt - w.elapsedAtUsage(p, 0)
 	p.elapsed = max(0, t.Now-begin) // a delayed request may predate the window
-	return w.next(p, p.elapsed/w.Per)
+	return w.advance(p, p.elapsed/w.Per)
 }
 
 func (w *slidingWindow) state(p windowPair, t Time) State {
 	if p.current > w.Count {
 		p.current = min(p.current, w.maxUsed())
 	}
-	return State{FullAt: add(t.Now-p.elapsed, w.until(p, 0)), Detail: uint64(p.current), Before: uint32(p.before)}
+	return State{FullAt: saturatingAdd(t.Now-p.elapsed, w.elapsedAtUsage(p, 0)), Detail: uint64(p.current), Before: uint32(p.previous)}
 }
 
 // advance returns the pair n windows later.
-func (w *slidingWindow) next(p windowPair, n int64) windowPair {
+func (w *slidingWindow) advance(p windowPair, n int64) windowPair {
 	if n == 0 {
 		return p
 	}
 	return windowPair{
-		before:  min(w.Count, max(0, p.current-(n-1)*w.Count)),
-		current: max(0, p.current-n*w.Count),
-		elapsed: p.elapsed - n*w.Per,
+		previous: min(w.Count, max(0, p.current-(n-1)*w.Count)),
+		current:  max(0, p.current-n*w.Count),
+		elapsed:  p.elapsed - n*w.Per,
 	}
 }
 
 // elapsedAtUsage returns the time from the beginning of the current window until the usage is at
 // most the given number of tokens.
-func (w *slidingWindow) until(p windowPair, tokens int64) int64 {
+func (w *slidingWindow) elapsedAtUsage(p windowPair, tokens int64) int64 {
 	windows := int64(0)
 	if p.current > tokens {
 		windows = (p.current-tokens-1)/w.Count + 1
-		p = w.next(p, windows)
+		p = w.advance(p, windows)
 	}
-	if p.current+p.before <= tokens {
+	if p.current+p.previous <= tokens {
 		return windows * w.Per
 	}
 	// The smallest elapsed with previous·(Per - elapsed)/Per < tokens + 1 - current.
-	return (windows+1)*w.Per - mulDiv(tokens+1-p.current, w.Per, p.before) + 1
+	return (windows+1)*w.Per - mulDiv(tokens+1-p.current, w.Per, p.previous) + 1
 }

@@ -8,14 +8,14 @@ import (
 const (
 	// maxRefillNanos is the longest time in which an empty bucket becomes full: 146 years, in
 	// nanoseconds. The store's clock stays below the same number.
-	maxFill = 1 << 62
+	maxRefillNanos = 1 << 62
 	// maxLogLen is the largest Count of a SlidingLog.
-	maxLog = 1024
+	maxLogLen = 1024
 )
 
 // isValid reports whether the algorithm supports the parameters. For a calendar limit, newCalendar
 // checks Per and Zone.
-func (s Spec) isPossible() bool {
+func (s Spec) isValid() bool {
 	if s.Count < 0 || s.Burst < 0 || (s.Count == 0) != (s.Burst == 0) {
 		return false
 	}
@@ -23,7 +23,7 @@ func (s Spec) isPossible() bool {
 	if needsCalendar && !s.Calendar {
 		return false
 	}
-	isWindow := s.Per > 0 && s.Per <= maxFill/2 && s.Burst >= s.Count
+	isWindow := s.Per > 0 && s.Per <= maxRefillNanos/2 && s.Burst >= s.Count
 	switch s.Kind {
 	case TokenBucket, LeakyBucket:
 		return s.Per > 0 && s.fillsInTime() && !s.Aligned && !s.Calendar
@@ -32,7 +32,7 @@ func (s Spec) isPossible() bool {
 	case SlidingWindow:
 		return isWindow && !s.Calendar && s.Count <= math.MaxUint32
 	case SlidingLog:
-		return isWindow && !s.Calendar && !s.Aligned && s.Burst == s.Count && s.Count <= maxLog
+		return isWindow && !s.Calendar && !s.Aligned && s.Burst == s.Count && s.Count <= maxLogLen
 	case Concurrent:
 		return s == Spec{Kind: Concurrent, Count: s.Count, Burst: s.Count}
 	}
@@ -45,7 +45,7 @@ func (s Spec) FollowsClock() bool { return s.Aligned || s.Calendar }
 // fillsInTime reports whether Burst·Per/Count ≤ maxRefillNanos.
 func (s Spec) fillsInTime() bool {
 	hi, lo := bits.Mul64(uint64(s.Burst), uint64(s.Per))
-	maxHi, maxLo := bits.Mul64(uint64(s.Count), maxFill)
+	maxHi, maxLo := bits.Mul64(uint64(s.Count), maxRefillNanos)
 	return hi < maxHi || hi == maxHi && lo <= maxLo
 }
 
@@ -57,7 +57,7 @@ func (s Spec) share(replicas int64) Spec {
 		return s
 	}
 	s.Burst = max(1, s.Burst/replicas)
-	if (s.Kind == TokenBucket || s.Kind == LeakyBucket) && s.Per <= maxFill/replicas {
+	if (s.Kind == TokenBucket || s.Kind == LeakyBucket) && s.Per <= maxRefillNanos/replicas {
 		s.Per *= replicas
 		return s
 	}
@@ -67,7 +67,7 @@ func (s Spec) share(replicas int64) Spec {
 }
 
 // saturatingAdd returns a + b, or the largest int64 if the sum is larger.
-func add(a, b int64) int64 {
+func saturatingAdd(a, b int64) int64 {
 	if b > 0 && a > math.MaxInt64-b {
 		return math.MaxInt64
 	}

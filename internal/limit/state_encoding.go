@@ -46,7 +46,7 @@ func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 		return nil, errStates
 	}
 	for i, s := range states {
-		if !r.Parts[i].IsPossible(s, now) {
+		if !r.Parts[i].IsValidState(s, now) {
 			return nil, errStates
 		}
 	}
@@ -55,7 +55,7 @@ func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 
 // IsValidState reports whether the algorithm could have produced the state. Other states could make
 // the algorithm panic.
-func (p *Part) IsPossible(s State, now int64) bool {
+func (p *Part) IsValidState(s State, now int64) bool {
 	if p.Spec.Kind != SlidingLog || s.Log == nil && s.IsFull(now) {
 		return int64(s.Detail) >= 0 && s.Log == nil
 	}

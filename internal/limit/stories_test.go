@@ -31,7 +31,7 @@ const (
 )
 
 // runStory sends the steps of a story to an unused bucket.
-func tell(t *testing.T, spec Spec, steps []step) {
+func runStory(t *testing.T, spec Spec, steps []step) {
 	t.Helper()
 	p := newPart(t, spec)
 	var state State
@@ -156,7 +156,7 @@ func TestTokenBucketStories(t *testing.T) {
 			{95 * s, refund, 1, 0, 1, 7500 * time.Millisecond}, // a quarter of the token
 		}},
 	} {
-		t.Run(name, func(t *testing.T) { tell(t, story.spec, story.steps) })
+		t.Run(name, func(t *testing.T) { runStory(t, story.spec, story.steps) })
 	}
 }
 
@@ -236,7 +236,7 @@ func TestWindowStories(t *testing.T) {
 			{410 * s, refund, 5, 0, 5, 0},
 		}},
 	} {
-		t.Run(name, func(t *testing.T) { tell(t, story.spec, story.steps) })
+		t.Run(name, func(t *testing.T) { runStory(t, story.spec, story.steps) })
 	}
 }
 

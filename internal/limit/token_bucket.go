@@ -10,16 +10,16 @@ import (
 // full: State.FullAt minus State.Detail/tokens nanoseconds, without any rounding. Annex A calls
 // this point the theoretical arrival time.
 type gcra struct {
-	tokens, period uint64 // Count and Per, reduced to lowest terms
-	burst          int64
-	one, all       span // the refill times of one token and of Burst tokens
+	tokens, period      uint64 // Count and Per, reduced to lowest terms
+	burst               int64
+	oneToken, fullBurst span // the refill times of one token and of Burst tokens
 }
 
 // span is an exact duration: nanos minus fraction/gcra.tokens nanoseconds. fraction is below
 // gcra.tokens, so nanos is the duration rounded up.
 type span struct {
-	nanos int64
-	part  uint64
+	nanos    int64
+	fraction uint64
 }
 
 func newGCRA(s Spec) *gcra {
@@ -28,17 +28,17 @@ func newGCRA(s Spec) *gcra {
 		divisor, rest = rest, divisor%rest
 	}
 	g := &gcra{tokens: uint64(s.Count) / divisor, period: uint64(s.Per) / divisor, burst: s.Burst}
-	g.one = g.span(bits.Mul64(1, g.period))
-	g.all = g.span(bits.Mul64(uint64(s.Burst), g.period))
+	g.oneToken = g.span(bits.Mul64(1, g.period))
+	g.fullBurst = g.span(bits.Mul64(uint64(s.Burst), g.period))
 	return g
 }
 
-func (g *gcra) Until(s State, used int64, t Time) int64 {
-	return max(0, g.sub(owed(s, t.Now), g.cost(used)).nanos)
+func (g *gcra) TimeUntilUsage(s State, used int64, t Time) int64 {
+	return max(0, g.sub(timeToFull(s, t.Now), g.refillTime(used)).nanos)
 }
 
 func (g *gcra) Charge(s State, n int64, t Time) State {
-	return g.state(g.add(owed(s, t.Now), g.cost(n)), t.Now)
+	return g.state(g.add(timeToFull(s, t.Now), g.refillTime(n)), t.Now)
 }
 
 // AddLate adds n tokens, minus the fraction of a token that late has already refilled.
@@ -46,12 +46,12 @@ func (g *gcra) AddLate(s, late State, n int64, t Time) State {
 	if n == 0 {
 		return s
 	}
-	all := owed(late, t.Now)
-	back := g.sub(g.cost(g.used(all)), all)
+	all := timeToFull(late, t.Now)
+	back := g.sub(g.refillTime(g.used(all)), all)
 	if back.nanos < 0 { // possible because refillTime is capped
 		back = span{}
 	}
-	return g.state(g.add(owed(s, t.Now), g.sub(g.cost(n), back)), t.Now)
+	return g.state(g.add(timeToFull(s, t.Now), g.sub(g.refillTime(n), back)), t.Now)
 }
 
 // Refund gives back at most the share 1 - Age/T of the charge. T is the time in which an empty
@@ -59,10 +59,10 @@ func (g *gcra) AddLate(s, late State, n int64, t Time) State {
 // so these tokens must not come back again. A longer memory of charges would allow exact refunds,
 // but a bucket stores only one point in time.
 func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
-	if int64(r.Age) >= g.all.nanos {
+	if int64(r.Age) >= g.fullBurst.nanos {
 		return s
 	}
-	back, most := g.cost(n), g.cost(r.Tokens)
+	back, most := g.refillTime(n), g.refillTime(r.Tokens)
 	// Subtract refillTime · Age/T, computed as tokens · Age/burst to avoid the rounded T.
 	most.nanos -= mulDiv(g.used(most), int64(r.Age), g.burst)
 	if most.nanos < back.nanos {
@@ -71,10 +71,10 @@ func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
 	if back.nanos <= 0 {
 		return s
 	}
-	return g.state(g.sub(owed(s, t.Now), back), t.Now)
+	return g.state(g.sub(timeToFull(s, t.Now), back), t.Now)
 }
 
-func (g *gcra) Used(s State, t Time) int64 { return g.used(owed(s, t.Now)) }
+func (g *gcra) Used(s State, t Time) int64 { return g.used(timeToFull(s, t.Now)) }
 
 func (g *gcra) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*gcra)
@@ -83,7 +83,7 @@ func (g *gcra) Convert(s State, from *Part, t Time) State {
 	}
 	// The usage is tokens + rest/old.period. Multiplied by g.period, the result is a time in units
 	// of 1/g.tokens nanoseconds.
-	tokens, rest := old.divide(owed(s, t.Now))
+	tokens, rest := old.divide(timeToFull(s, t.Now))
 	hi, lo := bits.Mul64(rest, g.period)
 	part, remainder := bits.Div64(hi, lo, old.period)
 	if remainder > 0 {
@@ -95,7 +95,7 @@ func (g *gcra) Convert(s State, from *Part, t Time) State {
 }
 
 // timeToFull returns the time until the bucket is full.
-func owed(s State, now int64) span {
+func timeToFull(s State, now int64) span {
 	if s.IsFull(now) {
 		return span{}
 	}
@@ -103,13 +103,13 @@ func owed(s State, now int64) span {
 }
 
 func (g *gcra) state(owed span, now int64) State {
-	return State{FullAt: add(now, owed.nanos), Detail: owed.part}
+	return State{FullAt: saturatingAdd(now, owed.nanos), Detail: owed.fraction}
 }
 
 // refillTime returns the time in which n tokens come back.
-func (g *gcra) cost(n int64) span {
+func (g *gcra) refillTime(n int64) span {
 	if n == 1 {
-		return g.one
+		return g.oneToken
 	}
 	return g.span(bits.Mul64(uint64(n), g.period))
 }
@@ -118,12 +118,12 @@ func (g *gcra) cost(n int64) span {
 // maxRefillNanos.
 func (g *gcra) span(hi, lo uint64) span {
 	if hi >= g.tokens {
-		return span{nanos: maxFill}
+		return span{nanos: maxRefillNanos}
 	}
 	nanos, rest := bits.Div64(hi, lo, g.tokens)
 	switch {
-	case nanos >= maxFill:
-		return span{nanos: maxFill}
+	case nanos >= maxRefillNanos:
+		return span{nanos: maxRefillNanos}
 	case rest > 0:
 		return span{int64(nanos) + 1, g.tokens - rest}
 	}
@@ -142,7 +142,7 @@ func (g *gcra) used(owed span) int64 {
 // divide returns the number of tokens that come back in the time owed: tokens + rest/period.
 func (g *gcra) divide(owed span) (tokens, rest uint64) {
 	hi, lo := bits.Mul64(uint64(owed.nanos), g.tokens)
-	lo, borrow := bits.Sub64(lo, owed.part, 0)
+	lo, borrow := bits.Sub64(lo, owed.fraction, 0)
 	hi -= borrow
 	if hi >= g.period {
 		return math.MaxInt64, 0
@@ -151,19 +151,19 @@ func (g *gcra) divide(owed span) (tokens, rest uint64) {
 }
 
 func (g *gcra) add(a, b span) span {
-	sum := span{add(a.nanos, b.nanos), a.part + b.part}
-	if sum.part >= g.tokens {
+	sum := span{saturatingAdd(a.nanos, b.nanos), a.fraction + b.fraction}
+	if sum.fraction >= g.tokens {
 		sum.nanos--
-		sum.part -= g.tokens
+		sum.fraction -= g.tokens
 	}
 	return sum
 }
 
 func (g *gcra) sub(a, b span) span {
-	difference := span{a.nanos - b.nanos, a.part - b.part}
-	if a.part < b.part {
+	difference := span{a.nanos - b.nanos, a.fraction - b.fraction}
+	if a.fraction < b.fraction {
 		difference.nanos++
-		difference.part += g.tokens
+		difference.fraction += g.tokens
 	}
 	return difference
 }

@@ -8,7 +8,7 @@ import (
 // windows says where the windows of a limit begin and end.
 type windows interface {
 	// timeLeft returns the time until the end of the window that contains t.
-	left(t Time) int64
+	timeLeft(t Time) int64
 	// length returns the length of n windows. The first window begins at wall, in nanoseconds
 	// since 1970 UTC. For a negative n, the last window ends at wall, and the length is negative.
 	length(wall, n int64) int64
@@ -18,7 +18,7 @@ type windows interface {
 // is set.
 type periodicWindows struct{ Spec }
 
-func (w periodicWindows) left(t Time) int64 {
+func (w periodicWindows) timeLeft(t Time) int64 {
 	if !w.Aligned {
 		return w.Per
 	}
@@ -34,7 +34,7 @@ func (w periodicWindows) length(_, n int64) int64 { return n * w.Per }
 // maxUsed returns the largest usage that a window can have. The excess carries over to later
 // windows for at most maxRefillNanos.
 func (s Spec) maxUsed() int64 {
-	windows := maxFill / s.Per
+	windows := maxRefillNanos / s.Per
 	if s.Count > math.MaxInt64/windows {
 		return math.MaxInt64
 	}
@@ -69,7 +69,7 @@ func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 // outstandingAfter returns how many tokens of a charge are still in use after the given number of
 // windows. Each window gives Count tokens back, the oldest first. If the bucket had a debt before
 // the charge, the number can be larger, but a Receipt doesn't say by how much.
-func (s Spec) stillCounts(tokens, windows int64) int64 {
+func (s Spec) outstandingAfter(tokens, windows int64) int64 {
 	if windows > tokens/s.Count {
 		return 0
 	}

@@ -36,14 +36,14 @@ func Rule[L any](rule interface{ ruleData() *RuleData[L] }) *RuleData[L] { retur
 // ReceiptData is the content of a bucket.Receipt.
 type ReceiptData struct {
 	Account
-	Time     clock.Instant // when the charge was made
-	Tokens   int64
-	Degraded bool // the charge was made without the owner
-	Free     bool // the request passed, and nothing was charged
-	IsTurn   bool // the request was queued, and Time is its turn
-	Admitted any  // the *bucket.Rule that was in force for the request, or nil
-	ID       any  // the transport.ID of a degraded request, if another replica was asked
-	Report   any  // the *slack.Report with the charge, if the request was admitted by slack
+	Time        clock.Instant // when the charge was made
+	Tokens      int64
+	Degraded    bool // the charge was made without the owner
+	Free        bool // the request passed, and nothing was charged
+	IsTurn      bool // the request was queued, and Time is its turn
+	RuleInForce any  // the *bucket.Rule that was in force for the request, or nil
+	ID          any  // the transport.ID of a degraded request, if another replica was asked
+	Report      any  // the *slack.Report with the charge, if the request was admitted by slack
 }
 
 // Account identifies the buckets that a receipt refers to. It omits the key itself, which may be a

@@ -32,7 +32,7 @@ func blockID(d Digest) Digest { return bucketID(Digest{d.Hi, d.Lo ^ 1<<63}, &blo
 // the memory is full.
 func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool {
 	if length > 0 {
-		length = max(length, s.blocked(sh, d, now))
+		length = max(length, s.blockedFor(sh, d, now))
 	}
 	id := blockID(d)
 	e := sh.find(id)
@@ -40,7 +40,7 @@ func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool
 		if length <= 0 {
 			return true
 		}
-		if !s.makeRoom(sh, id, roomBytes, knownKey, now) {
+		if !s.makeRoom(sh, id, reservedEntryBytes, knownKey, now) {
 			return false
 		}
 		e = s.insert(sh, id, &blockPart, now)
@@ -51,10 +51,10 @@ func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool
 }
 
 // blockedFor returns the time until the block of a key ends, or 0.
-func (s *Store) blocked(sh *shard, d Digest, now int64) time.Duration {
+func (s *Store) blockedFor(sh *shard, d Digest, now int64) time.Duration {
 	e := sh.find(blockID(d))
 	if e == nil {
 		return 0
 	}
-	return time.Duration(max(0, e.full-now))
+	return time.Duration(max(0, e.fullAt-now))
 }

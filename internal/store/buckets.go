@@ -4,15 +4,15 @@ import "github.com/shoal-dev/shoal/internal/limit"
 
 // bucket is a request's working copy of its key's bucket under one limit or penalty.
 type bucket struct {
-	id     Digest       // ID of the key's own entry, or of a shared entry
-	part   *limit.Part  // the limit or penalty in the request's rule
-	before limit.Bucket // the stored state
-	after  limit.Bucket // the state after the request
-	isDue  bool         // Store.write must save the new state
+	id      Digest       // ID of the key's own entry, or of a shared entry
+	part    *limit.Part  // the limit or penalty in the request's rule
+	before  limit.Bucket // the stored state
+	after   limit.Bucket // the state after the request
+	isDirty bool         // Store.write must save the new state
 }
 
 // set updates the bucket's state, and marks it dirty.
-func (b *bucket) set(after limit.Bucket) { b.after, b.isDue = after, true }
+func (b *bucket) set(after limit.Bucket) { b.after, b.isDirty = after, true }
 
 // keyBuckets are the buckets of one key, in the order of the rule.
 type keyBuckets struct {
@@ -39,7 +39,7 @@ func (s *Store) read(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limi
 	}
 	limits := len(buf) - rule.Penalties
 	k := keyBuckets{limits: buf[:limits], penalties: buf[limits:]}
-	k.isShared = s.share(sh, k.limits, d, t.Now)
+	k.isShared = s.fallBackToShared(sh, k.limits, d, t.Now)
 	return k
 }
 
@@ -59,7 +59,7 @@ func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 }
 
 func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
-	if !b.isDue {
+	if !b.isDirty {
 		return
 	}
 	e := sh.find(b.id)

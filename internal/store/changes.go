@@ -7,9 +7,9 @@ import (
 )
 
 // copyBuffers holds the buffers that Changes, CopySaved and receive reuse between calls.
-type changeCopies struct {
+type copyBuffers struct {
 	mu      sync.Mutex // locked before a shard's mutex
-	copies  [perShard]copyWriter
+	writers [partitionsPerShard]copyWriter
 	records []record
 }
 
@@ -18,15 +18,15 @@ type changeCopies struct {
 // called for every changed bucket, with isSaved set if the change concerns snapshots. It must be
 // fast, because a shard is locked.
 func (s *Store) Changes(now clock.Instant, wanted func(partition int, isSaved bool) bool, each func(partition int, copy []byte)) {
-	c := &s.copies
+	c := &s.buffers
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range s.shards {
 		if !s.copyChanges(&s.shards[i], int64(now), wanted) {
 			continue
 		}
-		for j := range c.copies {
-			if w := &c.copies[j]; len(w.b) > 0 {
+		for j := range c.writers {
+			if w := &c.writers[j]; len(w.b) > 0 {
 				each(j*shardCount+i, w.b)
 				w.reset()
 			}
@@ -42,7 +42,7 @@ func (s *Store) copyChanges(sh *shard, now int64, wanted func(partition int, isS
 		return false
 	}
 	for _, id := range sh.changed {
-		w := &s.copies.copies[id.Partition()/shardCount]
+		w := &s.buffers.writers[id.Partition()/shardCount]
 		e := sh.find(id)
 		if e != nil {
 			e.spec &^= changedFlag

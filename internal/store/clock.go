@@ -46,7 +46,7 @@ func (s *Store) realign(sh *shard, step int64, t limit.Time) {
 		}
 		b := s.load(sh, e)
 		b.State = b.Part.Realign(b.State, step, t)
-		if b.FullAt == e.full {
+		if b.FullAt == e.fullAt {
 			continue
 		}
 		s.save(sh, e, b)

@@ -13,11 +13,11 @@ import (
 // record is one bucket in a copy. A copy is either empty, or a wire.Header followed by records.
 // Times are encoded as durations, so a delay in transit makes a copy stricter, never looser.
 type record struct {
-	id     Digest
-	number uint32 // 1-based index of the Spec in this copy; 0 means a full bucket
-	spec   []byte // the encoded Spec; only in the first record that uses it
-	flag   uint32 // a subset of copiedFlags
-	state  limit.State
+	id         Digest
+	specNumber uint32 // 1-based index of the Spec in this copy; 0 means a full bucket
+	spec       []byte // the encoded Spec; only in the first record that uses it
+	flags      uint32 // a subset of copiedFlags
+	state      limit.State
 
 	part *limit.Part // the Spec, set by readCopy; nil for a full bucket
 }
@@ -26,12 +26,12 @@ type record struct {
 func (r *record) code(c *wire.Codec) {
 	wire.Fixed(c, &r.id.Hi)
 	wire.Fixed(c, &r.id.Lo)
-	wire.Number(c, &r.number)
-	if r.number == 0 {
+	wire.Number(c, &r.specNumber)
+	if r.specNumber == 0 {
 		return
 	}
 	wire.Bytes(c, &r.spec)
-	wire.Number(c, &r.flag)
+	wire.Number(c, &r.flags)
 	r.state.Code(c)
 }
 
@@ -54,7 +54,7 @@ func (w *copyWriter) reset() {
 }
 
 // specNumber returns the number of an entry's Spec in the copy, and whether it is new there.
-func (w *copyWriter) number(e *entry) (n uint32, isNew bool) {
+func (w *copyWriter) specNumber(e *entry) (n uint32, isNew bool) {
 	if n := w.specs[e.spec&specMask]; n != 0 {
 		return n, false
 	}
@@ -69,12 +69,12 @@ func (w *copyWriter) number(e *entry) (n uint32, isNew bool) {
 // add appends the bucket with this id to the copy. e may be nil for a full bucket.
 func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 	r := record{id: id}
-	if e != nil && e.full > now {
+	if e != nil && e.fullAt > now {
 		var isNew bool
-		if r.number, isNew = w.number(e); isNew {
+		if r.specNumber, isNew = w.specNumber(e); isNew {
 			r.spec = s.specOf(e).encoded
 		}
-		r.flag, r.state = e.spec&copiedFlags, sh.state(e)
+		r.flags, r.state = e.spec&copiedFlags, sh.state(e)
 	}
 	c := wire.Codec{B: w.b, Now: now, Version: wire.WrittenVersion}
 	if len(w.b) == w.start {
@@ -101,11 +101,11 @@ func (s *Store) AppendCopy(b []byte, partition int, at clock.Instant) []byte {
 
 // isValid reports whether a record may be in a copy of the partition.
 func (r *record) isValid(partition int, made int64) bool {
-	hasUnknownFlags := r.flag&^copiedFlags != 0
+	hasUnknownFlags := r.flags&^copiedFlags != 0
 	if r.id.Partition() != partition || hasUnknownFlags {
 		return false
 	}
-	return r.part == nil || r.part.IsPossible(r.state, made)
+	return r.part == nil || r.part.IsValidState(r.state, made)
 }
 
 var (
@@ -130,7 +130,7 @@ func (s *Store) readCopy(b []byte, partition int, made int64) (records []record,
 	if c.Err != nil {
 		return nil, skipped, fmt.Errorf("%w: %w", errCopy, c.Err)
 	}
-	records = s.copies.records[:0]
+	records = s.buffers.records[:0]
 	specs := make([]copiedSpec, 1, limit.MaxParts) // indexed by record.specNumber
 	for len(c.B) > 0 {
 		var r record
@@ -139,10 +139,10 @@ func (s *Store) readCopy(b []byte, partition int, made int64) (records []record,
 			part, err := s.specs.decode(r.spec)
 			specs = append(specs, copiedSpec{part, err})
 		}
-		if c.Err != nil || r.number >= uint32(len(specs)) {
+		if c.Err != nil || r.specNumber >= uint32(len(specs)) {
 			return nil, skipped, errCopy
 		}
-		spec := specs[r.number]
+		spec := specs[r.specNumber]
 		r.part = spec.part
 		switch {
 		case spec.err != nil:
@@ -153,6 +153,6 @@ func (s *Store) readCopy(b []byte, partition int, made int64) (records []record,
 			records = append(records, r)
 		}
 	}
-	s.copies.records = records
+	s.buffers.records = records
 	return records, skipped, nil
 }

@@ -16,7 +16,7 @@ type LateCharge struct {
 	// which of the tokens haven't come back yet.
 	Deltas []limit.State
 	// AlreadyCharged is how many of these tokens the store has already charged.
-	Known int64
+	AlreadyCharged int64
 	// MaxBursts bounds the usage under each limit, in bursts.
 	MaxBursts int64
 	// Only restricts the charge to these buckets. nil means all limits of the rule.
@@ -32,7 +32,7 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.Time(now)
-	k := s.read(make([]bucket, 0, usualParts), sh, c.Rule, c.Digest, t)
+	k := s.read(make([]bucket, 0, maxStackParts), sh, c.Rule, c.Digest, t)
 	var forgiven int64
 	for i := range k.limits {
 		b := &k.limits[i]
@@ -48,7 +48,7 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		}
 		used := current.Used(t)
 		// Assume that the tokens that were already charged are the newest.
-		owed := max(0, b.part.Used(c.Deltas[i], t)-c.Known)
+		owed := max(0, b.part.Used(c.Deltas[i], t)-c.AlreadyCharged)
 		tokens := min(owed, max(0, bursts(c.MaxBursts, current.Part)-used))
 		if current.IsUnder(b.part) {
 			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Deltas[i], tokens, t)})

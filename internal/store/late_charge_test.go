@@ -93,7 +93,7 @@ func TestLateChargesCount(t *testing.T) {
 			s, rule := newStore(0), newRule(t, 0, spec)
 			take(t, s, rule, "alice", byOwner, second)
 			late := lateCharge(rule, 12)
-			late.Known = 2
+			late.AlreadyCharged = 2
 			s.ChargeLate(late, clock.Instant(2*second))
 			if v := take(t, s, rule, "alice", 0, 3*second); v.Remaining != 90-byOwner || s.Stats().Forgiven != 0 {
 				t.Errorf("%+v, %d tokens by the owner: %d are left, %d forgiven", spec, byOwner, v.Remaining, s.Stats().Forgiven)

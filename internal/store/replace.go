@@ -23,12 +23,12 @@ var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instant) error {
 	return s.receive(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
-			sh.arrived[partition/shardCount] = now
+			sh.arrivedAt[partition/shardCount] = now
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.id.Partition() == partition })
 		}
 		for i := range records {
 			r := &records[i]
-			s.replace(sh, r.id, r.bucket(), r.flag, int64(now))
+			s.replace(sh, r.id, r.bucket(), r.flags, int64(now))
 		}
 	})
 }
@@ -56,10 +56,10 @@ func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now c
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
 		}
 		for i := range records {
-			if outdated == TheirsOutdated && records[i].flag&restoredFlag != 0 {
+			if outdated == TheirsOutdated && records[i].flags&restoredFlag != 0 {
 				continue
 			}
-			records[i].flag |= restoredFlag
+			records[i].flags |= restoredFlag
 			s.merge(sh, &records[i], s.Time(now))
 		}
 	})
@@ -87,8 +87,8 @@ func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.In
 // receive decodes a copy, and then calls apply with the readable buckets, under the lock of the
 // shard.
 func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply func(*shard, []record)) error {
-	s.copies.mu.Lock()
-	defer s.copies.mu.Unlock()
+	s.buffers.mu.Lock()
+	defer s.buffers.mu.Unlock()
 	records, skipped, err := s.readCopy(copy, partition, int64(made))
 	if err != nil {
 		return unreadable.One(err)
@@ -110,7 +110,7 @@ func (r *record) bucket() limit.Bucket { return limit.Bucket{Part: r.part, State
 
 // merge keeps the larger usage of one bucket.
 func (s *Store) merge(sh *shard, r *record, t limit.Time) {
-	b, flags := r.bucket(), r.flag
+	b, flags := r.bucket(), r.flags
 	if b.Part == nil || b.IsFull(t.Now) {
 		return
 	}

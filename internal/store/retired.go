@@ -37,7 +37,7 @@ func (s *Store) Retire(partition int, copy []byte, made, now clock.Instant) {
 	}
 	s.retired.put(partition, retiredCopy{slices.Clone(copy), made.Add(RetiredTTL)})
 	s.evictRetired()
-	signal(s.filled)
+	signal(s.sweepNeeded)
 }
 
 // Retired returns the copy that was passed to Retire, unless it expired or was dropped. The caller

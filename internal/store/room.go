@@ -8,7 +8,7 @@ import (
 
 const (
 	// reservedEntryBytes is the memory per entry in a table at its maximum load factor of 7/8.
-	roomBytes = 46
+	reservedEntryBytes = 46
 	// evictSlots is the number of slots that makeRoom scans for full buckets to evict.
 	evictSlots = 16
 )
@@ -39,7 +39,7 @@ func (r *ruleBytes) of(id Digest) *atomic.Int64 { return &r[id.Lo>>(64-12)] }
 
 // bucketBytes returns the memory that the store reserves for a bucket. A sliding log reserves its
 // maximum length, because the log of a live key must always be able to grow.
-func bucketBytes(part *limit.Part) int { return roomBytes + part.ExtraBytes() }
+func bucketBytes(part *limit.Part) int { return reservedEntryBytes + part.ExtraBytes() }
 
 // makeRoom reports whether the given number of bytes is available for buckets of the rule that id
 // belongs to. If necessary, it removes some full buckets first.
@@ -47,9 +47,9 @@ func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64)
 	if s.hasRoom(id, bytes, p) {
 		return true
 	}
-	sh.evictAt = s.removeIf(sh, sh.evictAt, evictSlots, func(e *entry) bool { return e.full <= now })
-	if sh.evictAt >= len(sh.slots) {
-		sh.evictAt = 0
+	sh.evictCursor = s.removeIf(sh, sh.evictCursor, evictSlots, func(e *entry) bool { return e.fullAt <= now })
+	if sh.evictCursor >= len(sh.slots) {
+		sh.evictCursor = 0
 	}
 	return s.hasRoom(id, bytes, p)
 }
@@ -68,7 +68,7 @@ func (s *Store) hasRoom(id Digest, bytes int, p priority) bool {
 // hasRoomForPenalty reports whether write may store a penalty. Penalties are never shared: a few
 // denials would lock all keys of the bucket out.
 func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64) bool {
-	if !b.isDue || b.after.IsFull(now) || sh.find(b.id) != nil {
+	if !b.isDirty || b.after.IsFull(now) || sh.find(b.id) != nil {
 		return true
 	}
 	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part), knownKey, now)
@@ -77,7 +77,7 @@ func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64)
 // fallBackToShared tries to make room for those limits of a key that have no entry. If that fails,
 // it redirects them to shared buckets, and returns true. Even with room, a new key starts from the
 // state of the shared buckets, because it may have used them before.
-func (s *Store) share(sh *shard, limits []bucket, d Digest, now int64) bool {
+func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64) bool {
 	p, needed := newKey, 0
 	for i := range limits {
 		if limits[i].before.Part == nil {
@@ -90,7 +90,7 @@ func (s *Store) share(sh *shard, limits []bucket, d Digest, now int64) bool {
 		return false
 	}
 	hasRoom := s.makeRoom(sh, d, needed, p, now)
-	if hasRoom && (p == knownKey || sh.shared == 0) {
+	if hasRoom && (p == knownKey || sh.sharedCount == 0) {
 		return false
 	}
 	for i := range limits {
@@ -122,7 +122,7 @@ func sharedID(d Digest, part *limit.Part) Digest {
 func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) Digest {
 	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
 	fits := func(times int) bool {
-		return hasRoomForSpec && (sh.sharedBytes < times*s.maxBytes/shardCount/16 || sh.shared < times*4*perShard)
+		return hasRoomForSpec && (sh.sharedBytes < times*s.maxBytes/shardCount/16 || sh.sharedCount < times*4*partitionsPerShard)
 	}
 	if ofRule := sharedID(d, part); fits(1) || sh.find(ofRule) != nil {
 		return ofRule

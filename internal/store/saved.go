@@ -28,7 +28,7 @@ func (j *journal) add(id Digest, sh *shard) {
 		return
 	}
 	j.ids[id] = true
-	if len(j.ids) > max(least, int(sh.used)/perShard/8) {
+	if len(j.ids) > max(least, int(sh.used)/partitionsPerShard/8) {
 		*j = journal{}
 	}
 }
@@ -38,12 +38,12 @@ func (sh *shard) journal(partition int) *journal { return &sh.journals[partition
 // CopySaved calls each for every partition of a shard. The copy holds all buckets of saved limits,
 // and is valid until each returns.
 func (s *Store) CopySaved(shard int, now clock.Instant, each func(partition int, copy []byte)) {
-	c := &s.copies
+	c := &s.buffers
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.copySaved(shard, now)
-	for i := range c.copies {
-		w := &c.copies[i]
+	for i := range c.writers {
+		w := &c.writers[i]
 		each(i*shardCount+shard, w.b)
 		w.reset()
 	}
@@ -55,7 +55,7 @@ func (s *Store) copySaved(shard int, now clock.Instant) {
 	defer sh.mu.Unlock()
 	for i := range sh.slots {
 		if e := &sh.slots[i]; e.isLive(int64(now)) && s.specOf(e).isSaved && !isShared(e.id) {
-			s.copies.copies[e.id.Partition()/shardCount].add(s, sh, e.id, e, int64(now))
+			s.buffers.writers[e.id.Partition()/shardCount].add(s, sh, e.id, e, int64(now))
 		}
 	}
 	for partition := shard; partition < partitions; partition += shardCount {

@@ -12,9 +12,9 @@ import (
 // specs interns the Specs of all entries, so that an entry needs to store only a number. A number
 // is reused once no entry refers to it.
 type specs struct {
-	list     atomic.Pointer[[]*spec] // indexed by number; element 0 is unused
-	minSaved time.Duration           // Config.SnapshotMinPeriod
-	bytes    atomic.Int64            // memory used by all specs
+	list           atomic.Pointer[[]*spec] // indexed by number; element 0 is unused
+	minSavedPeriod time.Duration           // Config.SnapshotMinPeriod
+	bytes          atomic.Int64            // memory used by all specs
 
 	// mu guards the fields below, and writes to list. It may be locked while a shard is locked.
 	mu      sync.RWMutex
@@ -27,15 +27,15 @@ type spec struct {
 	limit.Part        // the ID is unset
 	encoded    []byte // wire form, read by limit.DecodeRule
 	isSaved    bool   // snapshots include its buckets; see Config.SnapshotMinPeriod
-	entries    atomic.Int64
-	payer      *atomic.Int64 // memory counter of the first rule that used the Spec
+	refs       atomic.Int64
+	ruleBytes  *atomic.Int64 // memory counter of the first rule that used the Spec
 }
 
 // specBytes is the memory of a spec, including its algorithm and its map entries.
 const specBytes = 768
 
 func newSpecs(minSaved time.Duration) *specs {
-	s := &specs{minSaved: minSaved, index: make(map[limit.Spec]uint32), encoded: make(map[string]*spec)}
+	s := &specs{minSavedPeriod: minSaved, index: make(map[limit.Spec]uint32), encoded: make(map[string]*spec)}
 	s.list.Store(&[]*spec{nil})
 	return s
 }
@@ -57,7 +57,7 @@ func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	s.mu.RLock()
 	i, ok := s.index[part.Spec]
 	if ok {
-		s.at(i).entries.Add(1)
+		s.at(i).refs.Add(1)
 	}
 	s.mu.RUnlock()
 	if ok {
@@ -69,7 +69,7 @@ func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	if !ok {
 		i = s.add(part.Spec, payer)
 	}
-	s.at(i).entries.Add(1)
+	s.at(i).refs.Add(1)
 	return i
 }
 
@@ -78,8 +78,8 @@ func (s *specs) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
 	if err != nil {
 		panic(err) // impossible: the Spec comes from another rule
 	}
-	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSaved, payer: payer}
-	s.count(added, +specBytes)
+	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSavedPeriod, ruleBytes: payer}
+	s.addBytes(added, +specBytes)
 	list := *s.list.Load()
 	if last := len(s.free) - 1; last >= 0 {
 		i, s.free = s.free[last], s.free[:last]
@@ -93,9 +93,9 @@ func (s *specs) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
 	return i
 }
 
-func (s *specs) count(one *spec, bytes int64) {
+func (s *specs) addBytes(one *spec, bytes int64) {
 	s.bytes.Add(bytes)
-	one.payer.Add(bytes)
+	one.ruleBytes.Add(bytes)
 }
 
 // fillTime returns the time in which an empty bucket becomes full.
@@ -106,17 +106,17 @@ func fillTime(s *limit.Spec) time.Duration {
 
 // release drops a reference to spec i, and frees the spec if that was the last one.
 func (s *specs) release(i uint32) {
-	if s.at(i).entries.Add(-1) > 0 {
+	if s.at(i).refs.Add(-1) > 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list := *s.list.Load()
 	// Check again: a concurrent call may have freed or acquired the spec meanwhile.
-	if unused := list[i]; unused != nil && unused.entries.Load() == 0 {
+	if unused := list[i]; unused != nil && unused.refs.Load() == 0 {
 		delete(s.index, unused.Spec)
 		delete(s.encoded, string(unused.encoded))
-		s.count(unused, -specBytes)
+		s.addBytes(unused, -specBytes)
 		list[i] = nil
 		s.free = append(s.free, i)
 	}

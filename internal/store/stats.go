@@ -35,7 +35,7 @@ func (s *Store) Stats() Stats {
 		sh := &s.shards[i]
 		sh.mu.Lock()
 		stats.Buckets += int(sh.used)
-		stats.Shared += sh.shared
+		stats.Shared += sh.sharedCount
 		stats.Overflow += sh.counts.overflow
 		stats.Owed += sh.counts.owed
 		stats.Forgiven += sh.counts.forgiven

@@ -16,7 +16,7 @@ const (
 	// maxSweepInterval bounds the time for which a full bucket takes memory.
 	maxSweepInterval = time.Minute
 	// slotsPerLock is the number of slots that Sweep scans before it releases a shard's lock.
-	lockedSlots = 1024
+	slotsPerLock = 1024
 )
 
 // Sweep removes all full buckets and expired copies, and returns the time until the next call is
@@ -25,10 +25,10 @@ func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 	now := int64(at)
 	slots, first := 0, int64(math.MaxInt64) // first is the earliest time at which a kept bucket is full
 	isFull := func(e *entry) bool {
-		if e.full > now {
-			first = min(first, e.full)
+		if e.fullAt > now {
+			first = min(first, e.fullAt)
 		}
-		return e.full <= now
+		return e.fullAt <= now
 	}
 	for i := range s.shards {
 		slots += s.sweepShard(&s.shards[i], now, isFull)
@@ -46,7 +46,7 @@ func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 func (s *Store) sweepShard(sh *shard, now int64, isFull func(*entry) bool) (slots int) {
 	for {
 		sh.mu.Lock()
-		slots = s.removeIf(sh, slots, lockedSlots, isFull)
+		slots = s.removeIf(sh, slots, slotsPerLock, isFull)
 		isDone := slots >= len(sh.slots)
 		if isDone {
 			sh.sweepCancelled(now)
@@ -64,4 +64,4 @@ func (s *Store) sweepShard(sh *shard, now int64, isFull func(*entry) bool) (slot
 
 // SweepNeeded returns a channel that is signaled when an empty shard gets a bucket, or a copy is
 // retired.
-func (s *Store) Filled() <-chan struct{} { return s.filled }
+func (s *Store) SweepNeeded() <-chan struct{} { return s.sweepNeeded }

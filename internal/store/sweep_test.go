@@ -40,13 +40,13 @@ func TestFilledReceivesAfterTheStoreWasEmpty(t *testing.T) {
 	s, rule := newStore(0), newRule(t, 0, tokenBucket(1, second))
 	for round := range int64(2) {
 		select {
-		case <-s.Filled():
+		case <-s.SweepNeeded():
 			t.Fatal("an empty store signaled that it needs a sweep")
 		default:
 		}
 		take(t, s, rule, "alice", 1, round*hour)
 		select {
-		case <-s.Filled():
+		case <-s.SweepNeeded():
 		default:
 			t.Fatalf("round %d: the first bucket did not signal that a sweep is needed", round)
 		}

@@ -10,8 +10,8 @@ import (
 // scan tables.
 type entry struct {
 	id     Digest // see bucketID
-	full   int64  // limit.State.FullAt
-	used   uint64 // limit.State.Detail
+	fullAt int64  // limit.State.FullAt
+	detail uint64 // limit.State.Detail
 	before uint32 // limit.State.Before
 	spec   uint32 // number in Store.specs, and flags; 0 marks an empty slot
 }
@@ -28,7 +28,7 @@ const (
 )
 
 // isLive reports whether the slot has a bucket that isn't full.
-func (e *entry) isLive(now int64) bool { return e.spec != 0 && e.full > now }
+func (e *entry) isLive(now int64) bool { return e.spec != 0 && e.fullAt > now }
 
 // bucketID identifies the bucket of a key under one limit. The result has the same partition and
 // tag as d.
@@ -48,7 +48,7 @@ type table struct {
 const minSlots = 8
 
 // homeSlot returns the slot where the search for an id begins.
-func (t *table) home(id Digest) int {
+func (t *table) homeSlot(id Digest) int {
 	i, _ := bits.Mul64((id.Hi^id.Lo)*(t.salt|1), uint64(len(t.slots)))
 	return int(i)
 }
@@ -65,7 +65,7 @@ func (t *table) find(id Digest) *entry {
 	if t.used == 0 {
 		return nil
 	}
-	for i := t.home(id); t.slots[i].spec != 0; i = t.next(i) {
+	for i := t.homeSlot(id); t.slots[i].spec != 0; i = t.next(i) {
 		if e := &t.slots[i]; e.id == id {
 			return e
 		}
@@ -77,8 +77,8 @@ func (t *table) find(id Digest) *entry {
 func (t *table) hasSpace() bool { return 8*(int(t.used)+1) <= 7*len(t.slots) }
 
 // put adds an entry whose id is not in the table.
-func (t *table) place(e entry) *entry {
-	i := t.home(e.id)
+func (t *table) put(e entry) *entry {
+	i := t.homeSlot(e.id)
 	for t.slots[i].spec != 0 {
 		i = t.next(i)
 	}
@@ -92,7 +92,7 @@ func (t *table) place(e entry) *entry {
 func (t *table) remove(i int) {
 	t.used--
 	for j := t.next(i); t.slots[j].spec != 0; j = t.next(j) {
-		if h := t.home(t.slots[j].id); isBetween(i, h, j) {
+		if h := t.homeSlot(t.slots[j].id); isBetween(i, h, j) {
 			continue
 		}
 		t.slots[i] = t.slots[j]

@@ -42,7 +42,7 @@ func TestTableAgainstMap(t *testing.T) {
 			}
 			switch {
 			case e == nil && table.hasSpace():
-				table.place(entry{id: id, used: i, spec: 1})
+				table.put(entry{id: id, detail: i, spec: 1})
 				want[id] = i
 			case e != nil && i%2 == 0:
 				table.remove(int((uintptr(unsafe.Pointer(e)) - uintptr(unsafe.Pointer(&table.slots[0]))) / entryBytes))
@@ -59,7 +59,7 @@ func TestTableAgainstMap(t *testing.T) {
 			t.Fatalf("%d entries, and used is %d, want %d", used, table.used, len(want))
 		}
 		for id, i := range want {
-			if e := table.find(id); e == nil || e.used != i {
+			if e := table.find(id); e == nil || e.detail != i {
 				t.Fatalf("find(%x) = %+v, want the entry with value %d", id, e, i)
 			}
 		}
@@ -81,7 +81,7 @@ func TestRemoveAtTheEndOfATable(t *testing.T) {
 	} {
 		table := &table{slots: make([]entry, 8)}
 		for _, name := range "abcdefg" {
-			table.place(entry{id: Digest{Lo: homes[name] << 61}, spec: uint32(name)})
+			table.put(entry{id: Digest{Lo: homes[name] << 61}, spec: uint32(name)})
 		}
 		if got := layout(table); got != "bcdefg.a" {
 			t.Fatalf("layout() = %s, want bcdefg.a", got)
@@ -114,12 +114,12 @@ func TestChosenDigestsAreSpread(t *testing.T) {
 		if !sh.hasSpace() {
 			s.resize(sh, 0)
 		}
-		sh.place(entry{id: Digest{Lo: random.Uint64() >> 24}, full: 1, spec: 1})
+		sh.put(entry{id: Digest{Lo: random.Uint64() >> 24}, fullAt: 1, spec: 1})
 	}
 	steps := 0
 	for i, e := range sh.slots {
 		if e.spec != 0 {
-			steps += (i - sh.home(e.id) + len(sh.slots)) % len(sh.slots)
+			steps += (i - sh.homeSlot(e.id) + len(sh.slots)) % len(sh.slots)
 		}
 	}
 	if steps > 5*keys {

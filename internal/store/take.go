@@ -33,7 +33,7 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 		v.Delay = longestDelay
 		for i := range k.limits {
 			b := &k.limits[i]
-			b.isDue = tokens > 0 || b.isConverted(t)
+			b.isDirty = tokens > 0 || b.isConverted(t)
 		}
 		return v
 	}
@@ -42,11 +42,11 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 		// A denying limit charges nothing, but may have converted the bucket from a former limit.
 		// Store the conversion, because RetryAfter depends on it.
 		b := k.at(i)
-		b.isDue = waits[i] > 0 && b.isConverted(t)
+		b.isDirty = waits[i] > 0 && b.isConverted(t)
 	}
 	// A denial by a penalty costs nothing, so that the penalty ends eventually. Waiting callers and
 	// low-priority requests aren't penalized either.
-	if tokens == 0 || isPenalized || r.MaxWait > 0 || r.Rule.Yields {
+	if tokens == 0 || isPenalized || r.MaxWait > 0 || r.Rule.IsLowPriority {
 		return v
 	}
 	return k.penalize(v, t)
@@ -59,7 +59,7 @@ func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t l
 	if wait == 0 {
 		return b.queueTime(t), 0
 	}
-	if maxWait <= 0 || !k.hasTurns(b.part) {
+	if maxWait <= 0 || !k.canQueue(b.part) {
 		return 0, wait
 	}
 	current := b.before.Under(b.part, t)
@@ -96,7 +96,7 @@ func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
 	}
 	for i := range k.penalties {
 		b := &k.penalties[i]
-		b.isDue = true
+		b.isDirty = true
 		_, wait := b.after.Take(b.part, 1, t)
 		v = k.deny(v, len(k.limits)+i, wait)
 	}
@@ -106,7 +106,7 @@ func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
 // canQueue reports whether requests may wait for a turn when part lacks tokens. A window releases
 // Count requests at once when it begins, so it can queue only if every limit of the rule allows
 // such a burst.
-func (k keyBuckets) hasTurns(part *limit.Part) bool {
+func (k keyBuckets) canQueue(part *limit.Part) bool {
 	if !part.CanOwe() {
 		return false
 	}
@@ -127,7 +127,7 @@ func (k keyBuckets) available(t limit.Time) int64 {
 	for i := range k.limits {
 		b := &k.limits[i]
 		remaining, _ := b.before.Under(b.part, t).Left(b.part, t)
-		least = min(least, remaining-b.part.Kept)
+		least = min(least, remaining-b.part.Reserved)
 	}
 	return least
 }

@@ -71,7 +71,7 @@ func TestKeptTokens(t *testing.T) {
 	for name, spec := range specs {
 		rule := newRule(t, 0, spec)
 		parts := []limit.Part{rule.Parts[0]}
-		parts[0].Kept = 4
+		parts[0].Reserved = 4
 		low, err := limit.NewRule(parts, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -136,7 +136,7 @@ func TestBlock(t *testing.T) {
 func TestPenaltiesSparePatientCallers(t *testing.T) {
 	rule := newRule(t, 1, tokenBucket(10, minute), tokenBucket(1, day))
 	parts := slices.Clone(rule.Parts)
-	parts[0].Kept = 5
+	parts[0].Reserved = 5
 	low, err := limit.NewRule(parts, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 		}
 		waiting := sh.takeCancelled(b.id, b.before.Part, t.Now)
 		switch {
-		case isLast(b.before, cancelled, t):
+		case isLastTurn(b.before, cancelled, t):
 			b.set(refundTurn(b.before, cancelled, t))
 		case cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelled:
 			index, _ := slices.BinarySearchFunc(waiting, cancelled, func(a, b turn) int { return cmp.Compare(a.time, b.time) })
@@ -51,7 +51,7 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 		default:
 			refunded = 0
 		}
-		for len(waiting) > 0 && isLast(b.after, waiting[len(waiting)-1], t) {
+		for len(waiting) > 0 && isLastTurn(b.after, waiting[len(waiting)-1], t) {
 			b.set(refundTurn(b.after, waiting[len(waiting)-1], t))
 			waiting = waiting[:len(waiting)-1]
 		}
@@ -61,7 +61,7 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 }
 
 // isLastTurn reports whether u is the last turn in the bucket's queue.
-func isLast(b limit.Bucket, u turn, t limit.Time) bool {
+func isLastTurn(b limit.Bucket, u turn, t limit.Time) bool {
 	if b.IsFull(t.Now) || !b.Part.CanOwe() {
 		return true
 	}
@@ -71,7 +71,7 @@ func isLast(b limit.Bucket, u turn, t limit.Time) bool {
 	if b.Part.Queues() {
 		usedAtTurn = min(u.tokens, usedAtTurn)
 	}
-	return b.Part.Until(b.State, usedAtTurn, t) <= max(0, u.time-t.Now)
+	return b.Part.TimeUntilUsage(b.State, usedAtTurn, t) <= max(0, u.time-t.Now)
 }
 
 func refundTurn(b limit.Bucket, u turn, t limit.Time) limit.Bucket {

@@ -19,7 +19,7 @@ type Usage struct {
 
 // InspectRequest returns the request for the Usage of rule.Parts[part]. An Inspect reuses fields of
 // Request and Verdict with other meanings, which only this file knows.
-func Inspection(rule *limit.Rule, d Digest, part int) Request {
+func InspectRequest(rule *limit.Rule, d Digest, part int) Request {
 	return Request{Op: Inspect, Rule: rule, Digest: d, Tokens: int64(part)}
 }
 

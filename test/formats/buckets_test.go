@@ -74,7 +74,7 @@ func TestGoldenRules(t *testing.T) {
 		if err != nil {
 			t.Fatalf("DecodeRule(%s): %v", sample.name, err)
 		}
-		isSame := func(a, b limit.Part) bool { return a.ID == b.ID && a.Spec == b.Spec && a.Kept == b.Kept }
+		isSame := func(a, b limit.Part) bool { return a.ID == b.ID && a.Spec == b.Spec && a.Reserved == b.Reserved }
 		if !slices.EqualFunc(decoded.Parts, rule.Parts, isSame) || decoded.Penalties != rule.Penalties {
 			t.Errorf("%s is %+v, want %+v", sample.name, decoded, rule)
 		}

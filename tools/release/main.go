@@ -28,7 +28,7 @@ import (
 )
 
 const (
-	root = "github.com/shoal-dev/shoal"
+	rootModule = "github.com/shoal-dev/shoal"
 	// sidecar is the only published program. The users of cmd/demo clone the repository.
 	sidecar  = "cmd/shoal"
 	sbomTool = "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0"
@@ -94,16 +94,16 @@ func checkRepository(top, version string) error {
 // release is a version in preparation. It names a module by its directory in the repository.
 type release struct {
 	version   string
-	top       string   // the user's repository
-	work      string   // a temporary directory
-	clone     string   // a clone of repoDir inside tempDir
+	repoDir   string   // the user's repository
+	tempDir   string   // a temporary directory
+	cloneDir  string   // a clone of repoDir inside tempDir
 	libraries []string // the root module, and all modules in contrib
 	env       []string // lets the go command find the new version, and keeps it out of the user's module cache
 }
 
 func newRelease(top, work, version string) (*release, error) {
-	r := &release{version: version, top: top, work: work, clone: filepath.Join(work, "clone"), libraries: []string{"."}}
-	_, cloneErr := output(work, nil, "git", "clone", "--quiet", top, r.clone)
+	r := &release{version: version, repoDir: top, tempDir: work, cloneDir: filepath.Join(work, "clone"), libraries: []string{"."}}
+	_, cloneErr := output(work, nil, "git", "clone", "--quiet", top, r.cloneDir)
 	files, listErr := output(top, nil, "git", "ls-files", "contrib/*/go.mod")
 	upstream, envErr := output(top, nil, "go", "env", "GOPROXY")
 	for _, file := range strings.Fields(files) {
@@ -111,7 +111,7 @@ func newRelease(top, work, version string) (*release, error) {
 	}
 	r.env = []string{
 		"GOWORK=off", "GOFLAGS=-modcacherw", "GOBIN=" + work, "GOMODCACHE=" + filepath.Join(work, "cache"),
-		"GONOSUMDB=" + root, "GOPROXY=file://" + filepath.Join(work, "proxy") + "," + upstream,
+		"GONOSUMDB=" + rootModule, "GOPROXY=file://" + filepath.Join(work, "proxy") + "," + upstream,
 	}
 	return r, errors.Join(cloneErr, listErr, envErr)
 }
@@ -124,11 +124,11 @@ func (r *release) tag(dir string) string { return path.Join(dir, r.version) }
 // tryModules imports each library in an empty module, and installs the sidecar.
 func (r *release) tryModules() error {
 	for _, library := range r.libraries {
-		dir, err := os.MkdirTemp(r.work, "program")
+		dir, err := os.MkdirTemp(r.tempDir, "program")
 		if err != nil {
 			return err
 		}
-		imported := path.Join(root, library)
+		imported := path.Join(rootModule, library)
 		if library == "." {
 			imported += "/cluster"
 		}
@@ -143,20 +143,20 @@ func (r *release) tryModules() error {
 		}
 		fmt.Println("works in an empty module:", imported)
 	}
-	if _, err := output(r.work, r.env, "go", "install", path.Join(root, sidecar)+"@"+r.version); err != nil {
+	if _, err := output(r.tempDir, r.env, "go", "install", path.Join(rootModule, sidecar)+"@"+r.version); err != nil {
 		return err
 	}
-	fmt.Println("installs:", path.Join(root, sidecar))
+	fmt.Println("installs:", path.Join(rootModule, sidecar))
 	return nil
 }
 
 // writeDist writes each module's SBOM, and its checksum in the form of go.sum.
 func (r *release) writeDist() error {
-	dist := filepath.Join(r.top, "dist")
+	dist := filepath.Join(r.repoDir, "dist")
 	if err := os.MkdirAll(dist, 0o755); err != nil {
 		return err
 	}
-	if _, err := output(r.work, []string{"GOBIN=" + r.work}, "go", "install", sbomTool); err != nil {
+	if _, err := output(r.tempDir, []string{"GOBIN=" + r.tempDir}, "go", "install", sbomTool); err != nil {
 		return err
 	}
 	var checksums []byte
@@ -165,9 +165,9 @@ func (r *release) writeDist() error {
 		if err != nil {
 			return err
 		}
-		checksums = fmt.Appendf(checksums, "%s %s %s\n", path.Join(root, dir), r.version, sum)
+		checksums = fmt.Appendf(checksums, "%s %s %s\n", path.Join(rootModule, dir), r.version, sum)
 		sbom := filepath.Join(dist, strings.ReplaceAll(path.Join("shoal", dir), "/", "-")+".sbom.json")
-		if _, err := output(r.clone, r.env, filepath.Join(r.work, "cyclonedx-gomod"), "mod", "-json", "-licenses", "-output", sbom, dir); err != nil {
+		if _, err := output(r.cloneDir, r.env, filepath.Join(r.tempDir, "cyclonedx-gomod"), "mod", "-json", "-licenses", "-output", sbom, dir); err != nil {
 			return err
 		}
 	}
@@ -177,8 +177,8 @@ func (r *release) writeDist() error {
 // printCommands copies the commit of the release to the user's repository, and says how to publish
 // it.
 func (r *release) printCommands() error {
-	_, fetchErr := output(r.top, nil, "git", "fetch", "--quiet", "--no-tags", r.clone, "HEAD")
-	commit, commitErr := output(r.clone, nil, "git", "rev-parse", "HEAD")
+	_, fetchErr := output(r.repoDir, nil, "git", "fetch", "--quiet", "--no-tags", r.cloneDir, "HEAD")
+	commit, commitErr := output(r.cloneDir, nil, "git", "rev-parse", "HEAD")
 	if err := errors.Join(fetchErr, commitErr); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 func (r *release) packLibraries() error {
 	// The demo and the tests aren't published. But they too must require the new version, or the go
 	// command would refuse their go.mod as out of date.
-	files, err := output(r.clone, nil, "git", "ls-files", "*/go.mod")
+	files, err := output(r.cloneDir, nil, "git", "ls-files", "*/go.mod")
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (r *release) packLibraries() error {
 // packSidecar adds the libraries' checksums to the sidecar's go.sum. That leaves the checksums
 // valid, because no library contains the sidecar's directory.
 func (r *release) packSidecar() error {
-	if _, err := output(filepath.Join(r.clone, sidecar), r.env, "go", "mod", "tidy"); err != nil {
+	if _, err := output(filepath.Join(r.cloneDir, sidecar), r.env, "go", "mod", "tidy"); err != nil {
 		return err
 	}
 	if err := r.commit("--amend"); err != nil {
@@ -53,20 +53,20 @@ func (r *release) packSidecar() error {
 
 // commit commits all changes in the clone, in the name of the user.
 func (r *release) commit(flags ...string) error {
-	name, nameErr := output(r.top, nil, "git", "config", "user.name")
-	email, emailErr := output(r.top, nil, "git", "config", "user.email")
+	name, nameErr := output(r.repoDir, nil, "git", "config", "user.name")
+	email, emailErr := output(r.repoDir, nil, "git", "config", "user.email")
 	if err := errors.Join(nameErr, emailErr); err != nil {
 		return err
 	}
 	args := []string{"-c", "user.name=" + name, "-c", "user.email=" + email, "commit", "--all", "--message", "Release " + r.version}
-	_, err := output(r.clone, nil, "git", append(args, flags...)...)
+	_, err := output(r.cloneDir, nil, "git", append(args, flags...)...)
 	return err
 }
 
 // require makes a module require the others in the new version. The sidecar also loses its replace
 // directives. A library keeps them: they have no effect on its users.
 func (r *release) require(dir string) error {
-	name := filepath.Join(r.clone, dir, "go.mod")
+	name := filepath.Join(r.cloneDir, dir, "go.mod")
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (r *release) require(dir string) error {
 	}
 	for _, required := range slices.Clone(file.Require) {
 		other := required.Mod.Path
-		if !strings.HasPrefix(other+"/", root+"/") {
+		if !strings.HasPrefix(other+"/", rootModule+"/") {
 			continue
 		}
 		err = errors.Join(err, file.AddRequire(other, r.version))
@@ -93,11 +93,11 @@ func (r *release) require(dir string) error {
 // from the commit, as the go command makes it, so it has the checksum that users will see.
 func (r *release) pack(dir string) error {
 	var archive bytes.Buffer
-	version := module.Version{Path: path.Join(root, dir), Version: r.version}
-	if err := zip.CreateFromVCS(&archive, version, r.clone, "HEAD", strings.TrimPrefix(dir, ".")); err != nil {
+	version := module.Version{Path: path.Join(rootModule, dir), Version: r.version}
+	if err := zip.CreateFromVCS(&archive, version, r.cloneDir, "HEAD", strings.TrimPrefix(dir, ".")); err != nil {
 		return err
 	}
-	mod, err := os.ReadFile(filepath.Join(r.clone, dir, "go.mod"))
+	mod, err := os.ReadFile(filepath.Join(r.cloneDir, dir, "go.mod"))
 	if err != nil {
 		return err
 	}
@@ -112,5 +112,5 @@ func (r *release) pack(dir string) error {
 
 // proxyFile returns the path of a module's file in the proxy.
 func (r *release) proxyFile(dir, name string) string {
-	return filepath.Join(r.work, "proxy", root, dir, "@v", name)
+	return filepath.Join(r.tempDir, "proxy", rootModule, dir, "@v", name)
 }

@@ -63,7 +63,7 @@ func (d *denial) minRetryAfter(r *store.Request) time.Duration {
 		return 0
 	case tokens >= d.tokens, d.verdict.Reason == store.ByPenalty:
 		return wait
-	case tokens <= max(0, d.verdict.Remaining-d.rule.Parts[d.verdict.Limit].Kept):
+	case tokens <= max(0, d.verdict.Remaining-d.rule.Parts[d.verdict.Limit].Reserved):
 		return 0
 	}
 	asked := limit.Time{Now: int64(d.asked), Wall: d.epoch + int64(d.asked)}

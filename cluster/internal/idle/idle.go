@@ -36,7 +36,7 @@ func Wait(ctx context.Context, c <-chan struct{}) bool {
 	case <-ctx.Done():
 	case <-c:
 	}
-	clock.Hold(ctx)
+	clock.WaitWhilePaused(ctx)
 	return ctx.Err() == nil
 }
 
@@ -47,7 +47,7 @@ func WaitAtMost(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
 	case <-c:
 	case <-time.After(d):
 	}
-	clock.Hold(ctx)
+	clock.WaitWhilePaused(ctx)
 	return ctx.Err() == nil
 }
 

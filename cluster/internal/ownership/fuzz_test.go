@@ -21,7 +21,7 @@ const fuzzTime = clock.Instant(time.Second)
 
 func newFuzzed() *Ownership {
 	return New(Config{
-		Self: 1, Store: store.New(store.Config{Track: true}), Answers: new(transport.AnswerCache), Slots: noSlots{},
+		Self: 1, Store: store.New(store.Config{TrackChanges: true}), Answers: new(transport.AnswerCache), Slots: noSlots{},
 		Now: func() clock.Instant { return fuzzTime }, Log: slog.New(slog.DiscardHandler), Go: func(string, func()) {},
 		IsCutOff:    func(replica.Incarnation) bool { return true },
 		SilentSince: func(replica.Incarnation) clock.Instant { return 0 },

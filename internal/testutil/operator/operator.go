@@ -16,21 +16,21 @@ func Change(node *cluster.Node, rule *bucket.Rule, change string) error {
 	if rule != nil {
 		o.Rule = rule.FullName()
 	}
-	_, err := node.Override(ended(), o)
+	_, err := node.Override(cancelledContext(), o)
 	return err
 }
 
 // EndAll ends all overrides.
 func EndAll(node *cluster.Node) error {
 	for _, o := range node.Overrides() {
-		if _, err := node.EndOverride(ended(), o.ID, "operator"); err != nil {
+		if _, err := node.EndOverride(cancelledContext(), o.ID, "operator"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func ended() context.Context {
+func cancelledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
