@@ -29,7 +29,7 @@ func check(paths []string, stdout io.Writer) error {
 		}
 		problems := envoyrls.Check(set)
 		for rule := range set.All() {
-			describe(stdout, rule)
+			printRule(stdout, rule)
 			if problem := problems[rule.FullName()]; problem != nil {
 				fmt.Fprintln(stdout, "  warning:", problem)
 			}
@@ -38,8 +38,8 @@ func check(paths []string, stdout io.Writer) error {
 	return errors.Join(errs...)
 }
 
-// describe prints a rule or a plan with its exceptions, and with warnings about likely mistakes.
-func describe(w io.Writer, rule *bucket.Rule) {
+// printRule prints a rule or a plan with its exceptions, and with warnings about likely mistakes.
+func printRule(w io.Writer, rule *bucket.Rule) {
 	fmt.Fprintln(w, rule)
 	for _, e := range exception.List(rule) {
 		fmt.Fprintf(w, "  except for %q: %v\n", e.Key, e.Change)

@@ -71,12 +71,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 
 // options holds the sidecar's own settings. The cluster's settings come from clusterConfig.
 type options struct {
-	rules                     string
-	listen, operations, envoy string
-	token, adminPassword      credential.Secret
-	noToken, showVersion      bool
-	hosts                     []string
-	hops                      int
+	rulesFile                            string
+	apiAddress, opsAddress, envoyAddress string
+	token, adminPassword                 credential.Secret
+	noToken, showVersion                 bool
+	hosts                                []string
+	hops                                 int
 }
 
 func parseOptions(args []string, stderr io.Writer) (options, error) {
@@ -87,10 +87,10 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 		fmt.Fprint(stderr, usage)
 		flags.PrintDefaults()
 	}
-	flags.StringVar(&o.rules, "rules", "", "the rules `file`; changes apply without a restart")
-	flags.StringVar(&o.listen, "listen", "127.0.0.1:7480", "the `address` of the HTTP API")
-	flags.StringVar(&o.operations, "ops", "127.0.0.1:7481", "the `address` of /healthz, /readyz, /metrics and /admin/")
-	flags.StringVar(&o.envoy, "envoy", "", "the `address` of Envoy's rate limit service, which is unauthenticated; off by default")
+	flags.StringVar(&o.rulesFile, "rules", "", "the rules `file`; changes apply without a restart")
+	flags.StringVar(&o.apiAddress, "listen", "127.0.0.1:7480", "the `address` of the HTTP API")
+	flags.StringVar(&o.opsAddress, "ops", "127.0.0.1:7481", "the `address` of /healthz, /readyz, /metrics and /admin/")
+	flags.StringVar(&o.envoyAddress, "envoy", "", "the `address` of Envoy's rate limit service, which is unauthenticated; off by default")
 	flags.BoolVar(&o.noToken, "no-token", false, "serve the HTTP API without a token; requests from web pages are still rejected")
 	flags.Func("host", "with -no-token, a `name` by which callers reach the HTTP API, besides localhost and IP addresses; may be repeated", func(name string) error {
 		o.hosts = append(o.hosts, name)
@@ -125,7 +125,7 @@ func takeEnv(name string) credential.Secret {
 
 func (o options) check() error {
 	var errs []error
-	if o.rules == "" {
+	if o.rulesFile == "" {
 		errs = append(errs, errors.New("no rules file; use -rules FILE"))
 	}
 	switch err := o.token.Check(); {
@@ -140,7 +140,7 @@ func (o options) check() error {
 	if !o.noToken && len(o.hosts) > 0 {
 		errs = append(errs, errors.New("-host has no effect without -no-token; remove it"))
 	}
-	if o.listen == "" || o.operations == "" { // the empty address would mean all interfaces
+	if o.apiAddress == "" || o.opsAddress == "" { // the empty address would mean all interfaces
 		errs = append(errs, errors.New("-listen or -ops is empty; use an address such as 127.0.0.1:7480"))
 	}
 	if o.hops < 1 || o.hops > 16 {

@@ -200,7 +200,7 @@ func TestMistakeInTheRulesIsAMetric(t *testing.T) {
 
 func TestDefaultsAreLoopback(t *testing.T) {
 	o, err := parseOptions([]string{"-rules", "rules.yaml", "-no-token"}, io.Discard)
-	if err != nil || o.listen != "127.0.0.1:7480" || o.operations != "127.0.0.1:7481" || o.envoy != "" {
+	if err != nil || o.apiAddress != "127.0.0.1:7480" || o.opsAddress != "127.0.0.1:7481" || o.envoyAddress != "" {
 		t.Errorf("parseOptions() = %+v, %v; want loopback ports 7480 and 7481, and no Envoy address", o, err)
 	}
 }

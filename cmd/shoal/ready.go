@@ -19,8 +19,8 @@ import (
 
 const (
 	// maxReadyWait is longer than a usual join, and shorter than the timeouts in docs/proxies.md.
-	maxReadyWait = 750 * time.Millisecond
-	notReady     = "the sidecar is not in the cluster yet; see /readyz and its log"
+	maxReadyWait    = 750 * time.Millisecond
+	notReadyMessage = "the sidecar is not in the cluster yet; see /readyz and its log"
 )
 
 // awaitReady waits up to maxReadyWait for the node to become ready, and reports whether it did.
@@ -46,7 +46,7 @@ func whenReady(node *cluster.Node, api http.Handler) http.Handler {
 		h.Set("Cache-Control", "no-store")
 		h.Set("Retry-After", "1")
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintf(w, `{"title":"Service Unavailable","status":503,"detail":%q}`+"\n", notReady)
+		fmt.Fprintf(w, `{"title":"Service Unavailable","status":503,"detail":%q}`+"\n", notReadyMessage)
 	})
 }
 
@@ -56,7 +56,7 @@ func whenReadyForEnvoy(node *cluster.Node) grpc.ServerOption {
 	return grpc.UnaryInterceptor(func(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		isDecision := info.FullMethod == rls.RateLimitService_ShouldRateLimit_FullMethodName
 		if isDecision && !awaitReady(ctx, node) {
-			return nil, status.Error(codes.Unavailable, notReady)
+			return nil, status.Error(codes.Unavailable, notReadyMessage)
 		}
 		return handler(ctx, r)
 	})

@@ -50,8 +50,8 @@ func TestNothingIsDecidedBeforeReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Body.Close()
-	if body, _ := io.ReadAll(w.Body); w.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), notReady) {
-		t.Errorf("response before joining = %d %s, want 503 with %q", w.StatusCode, body, notReady)
+	if body, _ := io.ReadAll(w.Body); w.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), notReadyMessage) {
+		t.Errorf("response before joining = %d %s, want 503 with %q", w.StatusCode, body, notReadyMessage)
 	}
 
 	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -41,7 +41,7 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	}
 	defer release()
 	config.Log = log
-	file, err := rules.Open(o.rules, rules.Options{Log: log})
+	file, err := rules.Open(o.rulesFile, rules.Options{Log: log})
 	if err != nil {
 		return err
 	}
@@ -85,10 +85,10 @@ func reloadOnHangup(file *rules.File, log *slog.Logger) (stop func()) {
 
 // server is an HTTP or gRPC server of the sidecar.
 type server struct {
-	flag, address string
-	connections   int
-	serve         func(net.Listener) error
-	stop          func(context.Context)
+	flag, address  string
+	maxConnections int
+	serve          func(net.Listener) error
+	stop           func(context.Context)
 }
 
 func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) ([]server, error) {
@@ -104,10 +104,10 @@ func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logge
 	// Together, the servers use less than half of the process's file descriptor limit. The rest is
 	// left for the cluster.
 	servers := []server{
-		httpServer("listen", o.listen, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
-		httpServer("ops", o.operations, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)),
+		httpServer("listen", o.apiAddress, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
+		httpServer("ops", o.opsAddress, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)),
 	}
-	if o.envoy == "" {
+	if o.envoyAddress == "" {
 		return servers, nil
 	}
 	envoy, err := envoyServer(node, file, o, registry, log)
@@ -168,8 +168,8 @@ func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 		if err != nil {
 			return fmt.Errorf("-%s: %w", s.flag, err)
 		}
-		log.Info("listening", s.flag, listener.Addr().String(), "max_connections", s.connections)
-		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(bounded.Listener(listener, s.connections))) }()
+		log.Info("listening", s.flag, listener.Addr().String(), "max_connections", s.maxConnections)
+		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(bounded.Listener(listener, s.maxConnections))) }()
 	}
 	select {
 	case <-ctx.Done():

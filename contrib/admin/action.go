@@ -25,14 +25,14 @@ type proposal struct {
 	Warning  string   // caveat to show with the prompt, or ""
 	Effects  []string // predicted changes, one sentence each
 	run      func() (result, error)
-	record   record
+	record   auditRecord
 }
 
 // auditRecord describes an action for the log. It omits the key, which may be a credential.
-type record struct {
+type auditRecord struct {
 	rule, digest, change string
 	until                time.Time
-	about                string // the note of the override that the action ends
+	endedNote            string // the note of the override that the action ends
 }
 
 // result is the response to an action.
@@ -47,15 +47,15 @@ type result struct {
 }
 
 // withCaveat returns r marked as partial, with the reason why the change may have no effect yet.
-func (r result) but(reason string) result {
+func (r result) withCaveat(reason string) result {
 	r.Done, r.IsPartial = r.Done+" But "+reason, true
 	return r
 }
 
 // notFoundError is an error that results in HTTP status 404.
-type notFound string
+type notFoundError string
 
-func (e notFound) Error() string { return string(e) }
+func (e notFoundError) Error() string { return string(e) }
 
 // statusOf maps an action's error to an HTTP status: 4xx for a bad request, and 502 if the cluster
 // could not perform the action.
@@ -63,7 +63,7 @@ func statusOf(err error) int {
 	if err == nil {
 		return http.StatusOK
 	}
-	if _, ok := errors.AsType[notFound](err); ok {
+	if _, ok := errors.AsType[notFoundError](err); ok {
 		return http.StatusNotFound
 	}
 	for _, trouble := range []error{bucket.ErrNoOwner, bucket.ErrNotRestored, bucket.ErrNoMemory, bucket.ErrClosed, context.Canceled, context.DeadlineExceeded} {
@@ -76,7 +76,7 @@ func statusOf(err error) int {
 
 // actionHandler returns a handler that runs an action, logs it, and writes its result. A browser
 // gets the page, and must confirm a change.
-func (a *admin) do(act action) http.HandlerFunc {
+func (a *admin) actionHandler(act action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		name, operator := strings.TrimPrefix(r.URL.Path, "/"), cmp.Or(a.options.Operator(r), "an unknown operator")
 		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
@@ -84,7 +84,7 @@ func (a *admin) do(act action) http.HandlerFunc {
 		form := r.PostForm
 		mustAsk := isBrowser && p.Question != "" && !form.Has("confirmed")
 		if mustAsk {
-			a.page(w, r, http.StatusOK, view{Proposal: p, Action: name, Form: form, Confirmation: rand.Text()})
+			a.renderPage(w, r, http.StatusOK, actionView{Proposal: p, Action: name, Form: form, Confirmation: rand.Text()})
 			return
 		}
 		var outcome result
@@ -107,7 +107,7 @@ func (a *admin) do(act action) http.HandlerFunc {
 		if name != "peek" {
 			outcome.Buckets = a.lookUpAgain(r.Context(), form)
 		}
-		a.page(w, r, statusOf(err), view{result: outcome, Form: form})
+		a.renderPage(w, r, statusOf(err), actionView{result: outcome, Form: form})
 	}
 }
 
@@ -132,10 +132,10 @@ func prepare(act action, r *http.Request, operator string) (proposal, error) {
 }
 
 // attrs returns the non-empty log attributes. It omits the error, which may quote a key.
-func (r record) attrs(form url.Values, outcome result) (attrs []any) {
+func (r auditRecord) attrs(form url.Values, outcome result) (attrs []any) {
 	for _, attr := range [][2]string{
 		{"rule", cmp.Or(r.rule, form.Get("rule"))}, {"digest", r.digest}, {"change", r.change},
-		{"note", cmp.Or(form.Get("note"), r.about)}, {"id", outcome.ID},
+		{"note", cmp.Or(form.Get("note"), r.endedNote)}, {"id", outcome.ID},
 	} {
 		if attr[1] != "" {
 			attrs = append(attrs, attr[0], attr[1])
@@ -152,15 +152,15 @@ func (r record) attrs(form url.Values, outcome result) (attrs []any) {
 
 // successResult returns the result for a change that the given number of replicas applied. The
 // result is marked as partial if any member is lost or didn't confirm.
-func (a *admin) done(text string, replicas int) result {
-	text += ". It took effect on " + count(replicas, "replica") + "."
+func (a *admin) successResult(text string, replicas int) result {
+	text += ". It took effect on " + pluralize(replicas, "replica") + "."
 	s := a.node.Status()
 	silent, lost := len(s.Members)-replicas, len(s.LostMembers)
 	if silent > 0 {
-		text += " Not confirmed by " + count(silent, "member") + "."
+		text += " Not confirmed by " + pluralize(silent, "member") + "."
 	}
 	if lost > 0 {
-		text += " Not reached: " + count(lost, "lost member") + "."
+		text += " Not reached: " + pluralize(lost, "lost member") + "."
 	}
 	return result{Done: text, Replicas: replicas, IsPartial: silent > 0 || lost > 0}
 }

@@ -29,21 +29,21 @@ func (a *admin) peek(ctx context.Context, form url.Values, _ string) (proposal, 
 
 // targetWithUsage returns the bucket that an action changes, and its usage. It fails if the key has
 // neither usage nor a block.
-func (a *admin) usedTarget(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
+func (a *admin) targetWithUsage(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
 	t, err := a.oneTarget(ctx, form)
 	if err != nil {
 		return t, bucket.Usage{}, err
 	}
 	usage, err := a.node.Usage(ctx, t.Rule, t.Key)
-	if err == nil && !exists(usage) {
-		err = notFound(t.Rule.Name() + ": the key has no usage and no block, so nothing has changed")
+	if err == nil && !isUsedOrBlocked(usage) {
+		err = notFoundError(t.Rule.Name() + ": the key has no usage and no block, so nothing has changed")
 	}
 	return t, usage, err
 }
 
 // planWithUsage checks that the form identifies a single plan, and then calls targetWithUsage.
 // Actions that change usage need the limits of the customer's own plan.
-func (a *admin) usedPlan(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
+func (a *admin) planWithUsage(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
 	targets, _ := a.targets(ctx, form) // targetWithUsage reports the error
 	var plans []string
 	for _, t := range targets {
@@ -55,11 +55,11 @@ func (a *admin) usedPlan(ctx context.Context, form url.Values) (target, bucket.U
 	if plans = slices.Compact(plans); len(plans) > 1 {
 		return target{}, bucket.Usage{}, fmt.Errorf("rule: has several plans; use the customer's plan, one of %s; for the rule without a plan, also set the text field to its limits", strings.Join(plans, ", "))
 	}
-	return a.usedTarget(ctx, form)
+	return a.targetWithUsage(ctx, form)
 }
 
 func (a *admin) reset(ctx context.Context, form url.Values, _ string) (proposal, error) {
-	t, before, err := a.usedPlan(ctx, form)
+	t, before, err := a.planWithUsage(ctx, form)
 	if err != nil {
 		return proposal{}, err
 	}
@@ -68,9 +68,9 @@ func (a *admin) reset(ctx context.Context, form url.Values, _ string) (proposal,
 		if err := a.node.Reset(ctx, t.Rule, t.Key); err != nil {
 			return result{}, err
 		}
-		done := a.doneByOwner(t.Rule.Name()+": the key has all its tokens again", effects)
+		done := a.ownerSuccessResult(t.Rule.Name()+": the key has all its tokens again", effects)
 		if len(a.blocksOf(t)) > 0 {
-			done = done.but("an override still blocks it.")
+			done = done.withCaveat("an override still blocks it.")
 		}
 		return done, nil
 	}}, nil
@@ -82,7 +82,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 	if err != nil || tokens <= 0 {
 		return proposal{}, fmt.Errorf("tokens: %q is not a whole number above 0", form.Get("tokens"))
 	}
-	t, before, err := a.usedPlan(ctx, form)
+	t, before, err := a.planWithUsage(ctx, form)
 	if err != nil {
 		return proposal{}, err
 	}
@@ -90,7 +90,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 		return proposal{}, fmt.Errorf("%s is off for this key, and counts nothing; switch it on first, or reset the key", t.Rule.FullName())
 	}
 	return proposal{
-		Question: fmt.Sprintf("Give %s back to %v?", count(tokens, "token"), t),
+		Question: fmt.Sprintf("Give %s back to %v?", pluralize(tokens, "token"), t),
 		Effects:  usageEffects(before.Limits, func(l bucket.LimitUsage) int64 { return min(l.Used, tokens) }),
 		record:   a.recordOf(t, fmt.Sprint(tokens, " tokens back")),
 		run: func() (result, error) {
@@ -103,26 +103,26 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 			for i, l := range after.Limits {
 				effects = append(effects, usageEffect(before.Limits[i], l.Used))
 			}
-			return a.doneByOwner(fmt.Sprintf("%s: the key got up to %s back", t.Rule.Name(), count(tokens, "token")), effects), nil
+			return a.ownerSuccessResult(fmt.Sprintf("%s: the key got up to %s back", t.Rule.Name(), pluralize(tokens, "token")), effects), nil
 		},
 	}, nil
 }
 
 // unblock ends all blocks of a key, whether set by an override or by Node.Block.
 func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (proposal, error) {
-	t, _, err := a.usedTarget(ctx, form)
-	if unlessConcurrent(err) != nil {
+	t, _, err := a.targetWithUsage(ctx, form)
+	if ignoreNotRateLimit(err) != nil {
 		return proposal{}, err
 	}
 	p, blocks := proposal{Question: fmt.Sprintf("Unblock %v?", t), record: a.recordOf(t, "")}, a.blocksOf(t)
 	for _, o := range blocks {
-		p.Effects, p.record.about = append(p.Effects, "This ends: "+summary(o)+"."), o.Note
+		p.Effects, p.record.endedNote = append(p.Effects, "This ends: "+overrideSummary(o)+"."), o.Note
 	}
 	p.run = func() (result, error) {
-		if err := a.node.Block(ctx, t.Rule, t.Key, 0); unlessConcurrent(err) != nil {
+		if err := a.node.Block(ctx, t.Rule, t.Key, 0); ignoreNotRateLimit(err) != nil {
 			return result{}, err
 		}
-		replicas := a.reachable()
+		replicas := a.countReachable()
 		for _, o := range blocks {
 			ended, err := a.node.EndOverride(ctx, o.ID, operator)
 			if err != nil {
@@ -130,14 +130,14 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 			}
 			replicas = min(replicas, ended.Replicas)
 		}
-		return a.done(t.Rule.Name()+": the key is not blocked", replicas), nil
+		return a.successResult(t.Rule.Name()+": the key is not blocked", replicas), nil
 	}
 	return p, nil
 }
 
 // ignoreNotRateLimit returns nil for ErrNotRateLimit, and err otherwise. Usage and Block fail with
 // that error under a concurrency rule, but an override can still block the key.
-func unlessConcurrent(err error) error {
+func ignoreNotRateLimit(err error) error {
 	if errors.Is(err, bucket.ErrNotRateLimit) {
 		return nil
 	}
@@ -149,8 +149,8 @@ func (a *admin) blocksOf(t target) []cluster.OverrideInfo {
 	return slices.DeleteFunc(a.overridesOf(t.Rule, a.digest(t.Bucket)), func(o cluster.OverrideInfo) bool { return !o.Block })
 }
 
-func (a *admin) recordOf(t target, change string) record {
-	return record{rule: t.Rule.FullName(), digest: a.digest(t.Bucket), change: change}
+func (a *admin) recordOf(t target, change string) auditRecord {
+	return auditRecord{rule: t.Rule.FullName(), digest: a.digest(t.Bucket), change: change}
 }
 
 // usageEffects describes each limit's usage before and after a refund. returned computes the number
@@ -163,13 +163,13 @@ func usageEffects(limits []bucket.LimitUsage, returned func(bucket.LimitUsage) i
 }
 
 func usageEffect(before bucket.LimitUsage, used int64) string {
-	return fmt.Sprintf("%s: from %s used to %s.", limitText(before.Limit), number(before.Used), number(used))
+	return fmt.Sprintf("%s: from %s used to %s.", formatLimit(before.Limit), formatNumber(before.Used), formatNumber(used))
 }
 
 // ownerSuccessResult returns the result for a change made on the key's owner, which takes effect
 // for all reachable members.
-func (a *admin) doneByOwner(text string, effects []string) result {
-	done := a.done(text, a.reachable())
+func (a *admin) ownerSuccessResult(text string, effects []string) result {
+	done := a.successResult(text, a.countReachable())
 	done.Effects = effects
 	if done.IsPartial {
 		done.Done += " A member that returns with a higher count can undo this, so look the customer up again then."
@@ -178,6 +178,6 @@ func (a *admin) doneByOwner(text string, effects []string) result {
 }
 
 // countReachable returns the number of reachable members, including this replica.
-func (a *admin) reachable() int {
+func (a *admin) countReachable() int {
 	return len(slices.DeleteFunc(a.node.Status().Members, func(m cluster.Member) bool { return !m.Reachable }))
 }

@@ -38,13 +38,13 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 	if unfit, err := incompatibleRules(s.rules, change); len(unfit) == len(s.rules) {
 		return proposal{}, fmt.Errorf("limit: %w", err)
 	}
-	return a.propose(ctx, form, "Change the limits of "+s.text, s, cluster.OverrideInfo{Change: change.String(), By: operator})
+	return a.propose(ctx, form, "Change the limits of "+s.description, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
 // setMode changes the mode of a rule or of one key, or of all rules if the form's rule field is "".
 func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (p proposal, err error) {
 	s := scope{rules: a.allRules()}
-	if isForAll := slices.Equal(form["rule"], []string{""}) && !namesKey(form); !isForAll {
+	if isForAll := slices.Equal(form["rule"], []string{""}) && !hasKeyField(form); !isForAll {
 		if s, err = a.scopeOf(ctx, form); err != nil {
 			return p, err
 		}
@@ -56,7 +56,7 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 	if s.name == "" && change.Mode == bucket.Enforce {
 		return p, errors.New("mode: the kill switch must be off or shadow; to restore each rule's own mode, end that override")
 	}
-	question := fmt.Sprintf("Switch %s to mode %v", s.text, change.Mode)
+	question := fmt.Sprintf("Switch %s to mode %v", s.description, change.Mode)
 	if s.name == "" {
 		question = fmt.Sprintf("Use the kill switch in mode %v and let ALL clients in, even blocked ones,", change.Mode)
 	}
@@ -73,7 +73,7 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 	if err != nil {
 		return proposal{}, err
 	}
-	return a.propose(ctx, form, "Block "+s.text, s, cluster.OverrideInfo{Block: true, By: operator})
+	return a.propose(ctx, form, "Block "+s.description, s, cluster.OverrideInfo{Block: true, By: operator})
 }
 
 // propose fills in o from the form and the scope, and returns a proposal to create that override.
@@ -84,27 +84,27 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 		return p, err
 	}
 	before := a.inForce(s)
-	p.Question = fmt.Sprintf("%s until %s?", question, dateText(o.Until))
+	p.Question = fmt.Sprintf("%s until %s?", question, formatDate(o.Until))
 	p.Effects = s.effects(changeOf(o), before, a.predict(s, o))
 	for _, earlier := range a.node.Overrides() {
 		if replaces(o, earlier) {
-			p.Effects = append(p.Effects, "This ends: "+summary(earlier)+".")
-		} else if hides(o, earlier) {
-			p.Effects = append(p.Effects, "Afterwards this applies again, unless you end it: "+summary(earlier)+".")
+			p.Effects = append(p.Effects, "This ends: "+overrideSummary(earlier)+".")
+		} else if masks(o, earlier) {
+			p.Effects = append(p.Effects, "Afterwards this applies again, unless you end it: "+overrideSummary(earlier)+".")
 		}
 	}
 	hasExceptions := func(r *bucket.Rule) bool { return len(exception.List(r)) > 0 }
 	if o.Rule != "" && o.Digest == "" && slices.ContainsFunc(s.rules, hasExceptions) {
 		p.Effects = append(p.Effects, "Exceptions in the rules file take precedence for their keys.")
 	}
-	doubt := a.doubtAboutKey(ctx, s)
-	if doubt != "" {
-		p.Warning = "Note that " + doubt
+	keyWarning := a.unusedKeyWarning(ctx, s)
+	if keyWarning != "" {
+		p.Warning = "Note that " + keyWarning
 	}
 	if o.Rule == "" {
-		p.Warning = sparedText
+		p.Warning = killSwitchCaveat
 	}
-	p.record = record{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
+	p.record = auditRecord{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.run = func() (result, error) {
 		earlier := a.node.Overrides()
 		created, err := a.node.Override(ctx, cluster.Override{
@@ -114,42 +114,42 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 			return result{}, err
 		}
 		after := a.inForce(s)
-		done := a.done(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), whatText(o), dateText(o.Until)), created.Replicas)
+		done := a.successResult(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), formatOverride(o), formatDate(o.Until)), created.Replicas)
 		done.ID, done.Effects = created.ID, s.effects(changeOf(o), before, after)
 		for _, replaced := range a.endedAmong(earlier) {
-			done.Effects = append(done.Effects, "This has ended: "+summary(replaced)+".")
+			done.Effects = append(done.Effects, "This has ended: "+overrideSummary(replaced)+".")
 		}
 		if o.Rule == "" {
-			done.Done += " " + sparedText
+			done.Done += " " + killSwitchCaveat
 		}
-		if reason := cmp.Or(hindrance(o, after), doubt); reason != "" {
-			done = done.but(reason)
+		if reason := cmp.Or(whyIneffective(o, after), keyWarning); reason != "" {
+			done = done.withCaveat(reason)
 		}
 		return done, nil
 	}
 	return p, nil
 }
 
-// end ends an override early.
-func (a *admin) end(ctx context.Context, form url.Values, operator string) (proposal, error) {
+// endOverride ends an override early.
+func (a *admin) endOverride(ctx context.Context, form url.Values, operator string) (proposal, error) {
 	all := a.node.Overrides()
 	i := slices.IndexFunc(all, func(o cluster.OverrideInfo) bool { return o.ID == form.Get("id") })
 	if i < 0 {
-		return proposal{}, notFound(fmt.Sprintf("no override has the id %q", form.Get("id")))
+		return proposal{}, notFoundError(fmt.Sprintf("no override has the id %q", form.Get("id")))
 	}
 	o := all[i]
 	s := scope{rules: a.rulesNamed(o.Rule)}
 	return proposal{
 		Question: fmt.Sprintf("End this override of %s now?", cmp.Or(o.Rule, "all rules")),
-		Effects:  []string{summary(o) + "."},
-		record:   record{rule: o.Rule, digest: o.Digest, change: o.Change, about: o.Note},
+		Effects:  []string{overrideSummary(o) + "."},
+		record:   auditRecord{rule: o.Rule, digest: o.Digest, change: o.Change, endedNote: o.Note},
 		run: func() (result, error) {
 			before := a.inForce(s)
 			ended, err := a.node.EndOverride(ctx, o.ID, operator)
 			if err != nil {
 				return result{}, err
 			}
-			done := a.done("The override has ended", ended.Replicas)
+			done := a.successResult("The override has ended", ended.Replicas)
 			done.ID, done.Effects = o.ID, s.effects(bucket.Change{}, before, a.inForce(s))
 			return done, nil
 		},
@@ -225,7 +225,7 @@ func parseUntil(text string, now time.Time) (until time.Time, err error) {
 		return until, fmt.Errorf("until: %q is not a valid end time; use a last day such as %s, a time in RFC 3339, or a duration such as 24h", text, now.UTC().Format(time.DateOnly))
 	}
 	if !until.After(now) || until.Sub(now) > cluster.MaxOverride {
-		return until, fmt.Errorf("until: %s must be in the future, and at most 90 days away; a permanent change must be made in code or in the rules file", dateText(until))
+		return until, fmt.Errorf("until: %s must be in the future, and at most 90 days away; a permanent change must be made in code or in the rules file", formatDate(until))
 	}
 	return until, nil
 }

@@ -100,13 +100,13 @@ type Options struct {
 }
 
 // maxFormSize is the maximum size of a request body in bytes.
-const maxForm = 64 << 10
+const maxFormSize = 64 << 10
 
 type admin struct {
-	node     *cluster.Node
-	options  Options
-	template *template.Template
-	refusals *slog.Logger
+	node         *cluster.Node
+	options      Options
+	template     *template.Template
+	rejectionLog *slog.Logger
 }
 
 // New returns the handler. Mount it with http.StripPrefix at a path that ends in a slash. The error
@@ -125,7 +125,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 		o.Rules = func() []*bucket.Rule { return nil }
 	}
 	if o.Operator == nil {
-		o.Operator = operator
+		o.Operator = operatorName
 	}
 	if o.Log == nil {
 		o.Log = slog.Default()
@@ -136,22 +136,22 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	}
 	a := &admin{node, o, page, bounded.Log(o.Log)}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.page(w, r, http.StatusOK, view{}) })
-	mux.HandleFunc("GET /status", a.show(func() any { return a.status() }))
-	mux.HandleFunc("GET /partitions", a.show(func() any { return a.node.Status().Partitions() }))
-	mux.HandleFunc("GET /rules", a.show(func() any { return a.rules() }))
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { a.renderPage(w, r, http.StatusOK, actionView{}) })
+	mux.HandleFunc("GET /status", a.jsonHandler(func() any { return a.status() }))
+	mux.HandleFunc("GET /partitions", a.jsonHandler(func() any { return a.node.Status().Partitions() }))
+	mux.HandleFunc("GET /rules", a.jsonHandler(func() any { return a.rules() }))
 	mux.HandleFunc("GET /top", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, a.top(r.Context(), math.MaxInt))
 	})
-	mux.HandleFunc("GET /overrides", a.show(func() any { return a.overrides() }))
-	mux.HandleFunc("POST /give", a.do(a.giveBack))
-	mux.HandleFunc("POST /unblock", a.do(a.unblock))
-	mux.HandleFunc("POST /end", a.do(a.end))
-	mux.HandleFunc("POST /limit", a.do(a.setLimit))
-	mux.HandleFunc("POST /mode", a.do(a.setMode))
-	mux.HandleFunc("POST /peek", a.do(a.peek))
-	mux.HandleFunc("POST /block", a.do(a.block))
-	mux.HandleFunc("POST /reset", a.do(a.reset))
+	mux.HandleFunc("GET /overrides", a.jsonHandler(func() any { return a.overrides() }))
+	mux.HandleFunc("POST /give", a.actionHandler(a.giveBack))
+	mux.HandleFunc("POST /unblock", a.actionHandler(a.unblock))
+	mux.HandleFunc("POST /end", a.actionHandler(a.endOverride))
+	mux.HandleFunc("POST /limit", a.actionHandler(a.setLimit))
+	mux.HandleFunc("POST /mode", a.actionHandler(a.setMode))
+	mux.HandleFunc("POST /peek", a.actionHandler(a.peek))
+	mux.HandleFunc("POST /block", a.actionHandler(a.block))
+	mux.HandleFunc("POST /reset", a.actionHandler(a.reset))
 	return a.authorize(http.NewCrossOriginProtection().Handler(mux)), nil
 }
 
@@ -179,13 +179,13 @@ func (a *admin) authorize(next http.Handler) http.Handler {
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
 		if !a.options.Authorize(r) {
 			if r.Header.Get("Authorization") != "" { // a browser's first request has no password
-				a.refusals.WarnContext(r.Context(), "the admin page rejected a password or token", "address", r.RemoteAddr)
+				a.rejectionLog.WarnContext(r.Context(), "the admin page rejected a password or token", "address", r.RemoteAddr)
 			}
 			h.Set("WWW-Authenticate", `Basic realm="Shoal", charset="UTF-8"`)
 			http.Error(w, "for operators only", http.StatusUnauthorized)
 			return
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		r.Body = http.MaxBytesReader(w, r.Body, maxFormSize)
 		next.ServeHTTP(w, r)
 	})
 }
@@ -201,12 +201,12 @@ func (a *admin) status() status {
 }
 
 // jsonHandler returns a handler that writes the result of f as JSON.
-func (a *admin) show(f func() any) http.HandlerFunc {
+func (a *admin) jsonHandler(f func() any) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, f()) }
 }
 
 // operatorName returns the Basic auth user name, the client certificate's common name, or "".
-func operator(r *http.Request) string {
+func operatorName(r *http.Request) string {
 	name, _, _ := r.BasicAuth()
 	if name == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		name = r.TLS.PeerCertificates[0].Subject.CommonName

@@ -23,26 +23,26 @@ type finding struct {
 	Overrides       []override    `json:",omitempty"` // overrides in force for the key, weakest first
 	Exceptions      []string      `json:",omitempty"` // matching exceptions in the rules file, weakest first
 	IsPlan          bool          `json:",omitempty"` // the rule is one of several plans that the customer may have
-	Standing        standing      `json:"-"`
+	Standing        findingStatus `json:"-"`
 
 	name string // rule name without the plan
 }
 
 // findingStatus classifies a finding. Findings are sorted by it, so that denials come first.
-type standing int
+type findingStatus int
 
 const (
-	denied  standing = iota
-	unclear          // denied only in shadow mode or on some plans, or the owner doesn't answer
+	denied  findingStatus = iota
+	unclear               // denied only in shadow mode or on some plans, or the owner doesn't answer
 	allowed
 	unused
 )
 
 // Tone returns the CSS class for a verdict. An unused key isn't green, because it may be mistyped.
-func (s standing) Tone() string { return [...]string{"bad", "warn", "good", "plain"}[s] }
+func (s findingStatus) Tone() string { return [...]string{"bad", "warn", "good", "plain"}[s] }
 
 // mayExplainDenial reports whether a finding may explain a denial.
-func (s standing) IsTrouble() bool { return s < allowed }
+func (s findingStatus) mayExplainDenial() bool { return s < allowed }
 
 // decision is the JSON form of a bucket.Decision.
 type decision struct {
@@ -56,7 +56,7 @@ type decision struct {
 // lookUp returns the state of all of a customer's buckets, denials first. If there are several
 // buckets, an error for one goes into its finding instead of failing the whole lookup.
 func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (found []finding, err error) {
-	targets, err := a.someTargets(ctx, form)
+	targets, err := a.requireTargets(ctx, form)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []findi
 	if customer := customerOf(form); len(customer) > 0 {
 		form = customer
 	}
-	if namesKey(form) {
+	if hasKeyField(form) {
 		found, _ = a.lookUp(ctx, form, 1)
 	}
 	return found
@@ -114,7 +114,7 @@ func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, e
 		f.Overrides = append(f.Overrides, override{o, overrideWarning(o, []*bucket.Rule{t.Rule})})
 	}
 	for _, change := range exception.Find(t.Rule, t.Key).Changes() {
-		f.Exceptions = append(f.Exceptions, changeText(change))
+		f.Exceptions = append(f.Exceptions, formatChange(change))
 	}
 	usage, err := a.node.Usage(ctx, t.Rule, t.Key)
 	if err != nil {
@@ -124,51 +124,51 @@ func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, e
 	if err != nil {
 		return f, err
 	}
-	f.Usage, f.Exists = &usage, exists(usage)
+	f.Usage, f.Exists = &usage, isUsedOrBlocked(usage)
 	f.Standing, f.Verdict = verdict(d, f.Exists, a.node.InForce(t.Rule, t.Key).Mode())
 	f.Decision = &decision{
 		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny, Reason: d.Reason, Limit: d.Limit.String(),
-		Remaining: d.Remaining, RetryAfter: timeText(d.RetryAfter), ResetAfter: timeText(d.ResetAfter),
+		Remaining: d.Remaining, RetryAfter: formatDuration(d.RetryAfter), ResetAfter: formatDuration(d.ResetAfter),
 	}
 	return f, nil
 }
 
-// exists reports whether a key has used tokens, or is blocked.
-func exists(u bucket.Usage) bool { return u.BlockedFor > 0 || hasUsedTokens(u) }
+// isUsedOrBlocked reports whether a key has used tokens, or is blocked.
+func isUsedOrBlocked(u bucket.Usage) bool { return u.BlockedFor > 0 || hasUsedTokens(u) }
 
 func hasUsedTokens(u bucket.Usage) bool {
 	isUsed := func(l bucket.LimitUsage) bool { return l.Used > 0 }
 	return slices.ContainsFunc(slices.Concat(u.Limits, u.Penalties), isUsed)
 }
 
-func verdict(d bucket.Decision, exists bool, mode bucket.Mode) (standing, string) {
+func verdict(d bucket.Decision, exists bool, mode bucket.Mode) (findingStatus, string) {
 	switch {
 	case mode == bucket.Off:
 		return allowed, "Allowed, because the rule is off."
 	case d.WouldDeny:
-		return unclear, "Allowed only because the rule is in shadow mode: " + cause(d)
+		return unclear, "Allowed only because the rule is in shadow mode: " + explainDenial(d)
 	case !d.Allowed:
-		return denied, "Denied: " + cause(d)
+		return denied, "Denied: " + explainDenial(d)
 	case !exists:
 		return unused, "No usage: nothing counts against this key."
 	}
 	return allowed, "Allowed."
 }
 
-func cause(d bucket.Decision) string {
-	wait := " The next request can pass in " + timeText(d.RetryAfter) + "."
+func explainDenial(d bucket.Decision) string {
+	wait := " The next request can pass in " + formatDuration(d.RetryAfter) + "."
 	if d.RetryAfter == bucket.Never {
 		wait = " Such a request can never pass."
 	}
 	switch d.Reason {
 	case bucket.ByBlock:
-		return "the key is blocked for " + timeText(d.RetryAfter) + ". Afterwards its limits decide."
+		return "the key is blocked for " + formatDuration(d.RetryAfter) + ". Afterwards its limits decide."
 	case bucket.ByPenalty:
-		return fmt.Sprintf("the key was denied too often, and the penalty of %s applies.", limitText(d.Limit)) + wait
+		return fmt.Sprintf("the key was denied too often, and the penalty of %s applies.", formatLimit(d.Limit)) + wait
 	case bucket.BySharedBucket:
 		return "the memory is full, so the key shares a bucket that others have used up. Raise MaxMemory."
 	case bucket.ByPolicy:
 		return "no replica that knows the key answers, so the failure policy decides."
 	}
-	return fmt.Sprintf("the limit of %s is used up.", limitText(d.Limit)) + wait
+	return fmt.Sprintf("the limit of %s is used up.", formatLimit(d.Limit)) + wait
 }

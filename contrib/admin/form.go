@@ -11,7 +11,7 @@ import (
 )
 
 // maxNoteSize is the maximum size of a note in bytes, as in cluster.Override.
-const maxNote = 200
+const maxNoteSize = 200
 
 // parseForm fills r.PostForm. It rejects input that an action would silently ignore, such as
 // unknown fields: if the key field were misspelled, the change would apply to all keys.
@@ -30,8 +30,8 @@ func parseForm(r *http.Request) error {
 			return fmt.Errorf("%s: has %d values; send only one", name, n)
 		}
 	}
-	if n := len(r.PostForm.Get("note")); n > maxNote {
-		return fmt.Errorf("note: has %d bytes; use at most %d", n, maxNote)
+	if n := len(r.PostForm.Get("note")); n > maxNoteSize {
+		return fmt.Errorf("note: has %d bytes; use at most %d", n, maxNoteSize)
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func noteOf(form url.Values) string {
 		return note
 	}
 	note = strings.TrimSuffix(customer+": "+note, ": ")
-	return strings.ToValidUTF8(note[:min(len(note), maxNote)], "")
+	return strings.ToValidUTF8(note[:min(len(note), maxNoteSize)], "")
 }
 
 // isFormField reports whether any action accepts a field with this name.

@@ -41,7 +41,7 @@ type health struct {
 func healthOf(s *status, hasKillSwitch bool) health {
 	failing := failures(s)
 	h := health{
-		Size: sizeText(s.Members), Notices: notices(s), Past: pastText(s),
+		Size: formatClusterSize(s.Members), Notices: notices(s), Past: incidentSummary(s),
 		Problems: slices.Concat(failing, decisionProblems(s), memberProblems(s), dataProblems(s)),
 	}
 	if hasKillSwitch {
@@ -56,7 +56,7 @@ func healthOf(s *status, hasKillSwitch bool) health {
 		// The lost members' ports are closed, or memberProblems would have listed them. They were
 		// probably killed, but may still be running behind a firewall that rejects connections.
 		h.Title, h.Tone = "Healthy, if the lost members have stopped", "plain"
-		h.Problems = []string{"Connections to " + someOf(s.UnreplacedMembers) + " are refused. A replica that still runs there, behind a firewall, counts separately."}
+		h.Problems = []string{"Connections to " + abbreviateList(s.UnreplacedMembers) + " are refused. A replica that still runs there, behind a firewall, counts separately."}
 	case len(s.Members) == 1:
 		h.Title, h.Tone = "Healthy, if this is the only replica", "plain"
 		h.Problems = []string{"This replica counts alone. If the service has other replicas, they don't share its limits; check Bind and Seeds."}
@@ -66,7 +66,7 @@ func healthOf(s *status, hasKillSwitch bool) health {
 	return h
 }
 
-func sizeText(members []cluster.Member) string {
+func formatClusterSize(members []cluster.Member) string {
 	zones := map[string]bool{}
 	for _, member := range members {
 		if member.Zone != "" {
@@ -74,9 +74,9 @@ func sizeText(members []cluster.Member) string {
 		}
 	}
 	if len(zones) == 0 {
-		return count(len(members), "member")
+		return pluralize(len(members), "member")
 	}
-	return count(len(members), "member") + " in " + count(len(zones), "zone")
+	return pluralize(len(members), "member") + " in " + pluralize(len(zones), "zone")
 }
 
 // failures returns the reasons why this replica can't share its limits with a cluster.
@@ -92,7 +92,7 @@ func failures(s *status) (problems []string) {
 
 // isOngoing reports whether an episode is still in progress, or lasted so long that its alert may
 // still be firing.
-func isPresent(e cluster.Episode, alertDelay time.Duration) bool {
+func isOngoing(e cluster.Episode, alertDelay time.Duration) bool {
 	const alertRange = 5 * time.Minute
 	mayAlert := e.SinceFirst >= alertDelay && e.SinceLast <= alertRange
 	return e.SinceLast < recentPeriod || mayAlert
@@ -105,15 +105,15 @@ func decisionProblems(s *status) (problems []string) {
 	}
 	r := s.Recent
 	areManyDegraded := float64(r.Degraded) > maxDegradedShare*float64(r.Decisions)
-	if areManyDegraded && isPresent(r.DegradedEpisode, degradedAlertDelay) {
+	if areManyDegraded && isOngoing(r.DegradedEpisode, degradedAlertDelay) {
 		problems = append(problems, fmt.Sprintf("Limits are inexact: %s of %s in the last 5 minutes were made without the owner of the key.",
-			number(r.Degraded), count(r.Decisions, "decision")))
+			formatNumber(r.Degraded), pluralize(r.Decisions, "decision")))
 	}
-	if r.Off > 0 && isPresent(r.OffEpisode, offAlertDelay) {
-		problems = append(problems, "A rule that is off has let "+count(r.Off, "request")+" pass in the last 5 minutes.")
+	if r.Off > 0 && isOngoing(r.OffEpisode, offAlertDelay) {
+		problems = append(problems, "A rule that is off has let "+pluralize(r.Off, "request")+" pass in the last 5 minutes.")
 	}
 	if r.QueueFull > 0 {
-		problems = append(problems, "Another replica is too slow: "+count(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
+		problems = append(problems, "Another replica is too slow: "+pluralize(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
 	}
 	if s.Metrics.Buckets.Shared > 0 {
 		problems = append(problems, "The memory for buckets is full, so new keys share buckets and may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
@@ -124,10 +124,10 @@ func decisionProblems(s *status) (problems []string) {
 // memberProblems returns the connectivity problems between replicas.
 func memberProblems(s *status) (problems []string) {
 	if n := s.Metrics.Unreachable; n > 0 {
-		problems = append(problems, "No answer from "+count(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
+		problems = append(problems, "No answer from "+pluralize(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
 	}
 	if len(s.MaybeCutOff) > 0 {
-		problems = append(problems, "No contact with "+someOf(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, or remove it from Seeds.")
+		problems = append(problems, "No contact with "+abbreviateList(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, or remove it from Seeds.")
 	}
 	if s.OneWay {
 		problems = append(problems, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")
@@ -144,7 +144,7 @@ func dataProblems(s *status) (problems []string) {
 		problems = append(problems, "The latest rules failed to load, so the previous ones stay in force. The log has the error.")
 	}
 	if unsaved := s.Metrics.Snapshots.Unsaved; unsaved > 0 {
-		problems = append(problems, "Snapshots have not been saved for "+timeText(unsaved)+". The log has the error.")
+		problems = append(problems, "Snapshots have not been saved for "+formatDuration(unsaved)+". The log has the error.")
 	}
 	return problems
 }
@@ -154,33 +154,33 @@ func notices(s *status) (texts []string) {
 	m := &s.Metrics
 	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
 	if len(disagreeing) > 0 {
-		texts = append(texts, "The view of the cluster differs on "+count(len(disagreeing), "member")+".")
+		texts = append(texts, "The view of the cluster differs on "+pluralize(len(disagreeing), "member")+".")
 	}
 	if moving := s.Ownership.Sending + s.Ownership.Uncertain; moving > 0 {
-		texts = append(texts, count(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
+		texts = append(texts, pluralize(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
 	}
 	if s.Recent.SnapshotErrors > 0 {
 		texts = append(texts, "The snapshot storage has failed in the last 5 minutes. The log has the error.")
 	}
 	if m.CopyLag > maxCopyLag {
-		texts = append(texts, "The standbys are "+timeText(m.CopyLag)+" behind. A crash of this replica would lose the changes made in that time.")
+		texts = append(texts, "The standbys are "+formatDuration(m.CopyLag)+" behind. A crash of this replica would lose the changes made in that time.")
 	}
 	if s.GossipHealth > maxGossipHealth {
 		texts = append(texts, "This replica answers gossip too late. It is short of CPU, or the network is dropping UDP packets.")
 	}
 	hasCertificate := !m.CertificateExpires.IsZero()
 	if hasCertificate && time.Until(m.CertificateExpires) < certificateWarningPeriod {
-		texts = append(texts, "The certificate of this replica is valid only until "+dateText(m.CertificateExpires)+".")
+		texts = append(texts, "The certificate of this replica is valid only until "+formatDate(m.CertificateExpires)+".")
 	}
 	if m.Panics > 0 {
-		texts = append(texts, count(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack trace.")
+		texts = append(texts, pluralize(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack trace.")
 	}
 	return texts
 }
 
 // incidentSummary summarizes the incidents since this replica started, or returns "" if there were
 // none.
-func pastText(s *status) string {
+func incidentSummary(s *status) string {
 	var degraded int64
 	for _, d := range s.Metrics.Decisions {
 		if d.Path == bucket.PathStandby || d.Path == bucket.PathPolicy {
@@ -190,16 +190,16 @@ func pastText(s *status) string {
 	var events []string
 	add := func(n int64, noun, rest string) {
 		if n > 0 {
-			events = append(events, count(n, noun)+rest)
+			events = append(events, pluralize(n, noun)+rest)
 		}
 	}
 	add(int64(len(s.LostMembers)), "member", " crashed or cut off in the last hour")
-	add(degraded, "degraded decision", ", the last one "+timeText(s.Recent.DegradedEpisode.SinceLast)+" ago")
+	add(degraded, "degraded decision", ", the last one "+formatDuration(s.Recent.DegradedEpisode.SinceLast)+" ago")
 	add(s.Metrics.ForgivenTokens, "token", " not charged")
 	add(s.Metrics.LostPartitions, "partition", " possibly lost")
 	add(s.Traffic.ConnectionsRejected, "rejected connection", "")
 	if len(events) == 0 {
 		return ""
 	}
-	return "Since this replica started " + timeText(s.Metrics.Uptime) + " ago: " + strings.Join(events, "; ") + "."
+	return "Since this replica started " + formatDuration(s.Metrics.Uptime) + " ago: " + strings.Join(events, "; ") + "."
 }

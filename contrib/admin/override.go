@@ -23,7 +23,7 @@ type override struct {
 func (a *admin) overrides() []override {
 	all, known := []override{}, a.allRules()
 	for _, o := range slices.Backward(a.node.Overrides()) {
-		warning := overrideWarning(o, under(known, o.Rule))
+		warning := overrideWarning(o, filterByName(known, o.Rule))
 		if warning != "" && o.Digest != "" {
 			warning += " The customer may have another rule; look them up."
 		}
@@ -67,31 +67,31 @@ func (a *admin) digest(b Bucket) string { return a.node.Locate(b.Rule, b.Key).Di
 
 // overridesOf returns the overrides in force for a key under a rule, the weakest first.
 func (a *admin) overridesOf(rule *bucket.Rule, digest string) []cluster.OverrideInfo {
-	return applying(a.node.Overrides(), rule, digest)
+	return applicableOverrides(a.node.Overrides(), rule, digest)
 }
 
-func applying(all []cluster.OverrideInfo, rule *bucket.Rule, digest string) (found []cluster.OverrideInfo) {
+func applicableOverrides(all []cluster.OverrideInfo, rule *bucket.Rule, digest string) (found []cluster.OverrideInfo) {
 	for _, o := range all {
 		isForKey := o.Digest == "" || o.Digest == digest
-		if o.Ended.IsZero() && isForKey && reaches(o.Rule, rule) {
+		if o.Ended.IsZero() && isForKey && appliesTo(o.Rule, rule) {
 			found = append(found, o)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b cluster.OverrideInfo) int { return strength(a) - strength(b) })
+	slices.SortStableFunc(found, func(a, b cluster.OverrideInfo) int { return precedence(a) - precedence(b) })
 	return found
 }
 
 // appliesTo reports whether an override for the given name applies to rule. The empty name is the
 // kill switch.
-func reaches(name string, rule *bucket.Rule) bool {
+func appliesTo(name string, rule *bucket.Rule) bool {
 	if name == "" {
 		return !killswitch.Spares(rule)
 	}
-	return isUnder(rule, name)
+	return matchesName(rule, name)
 }
 
 // killSwitchCaveat tells the operator which rules the kill switch doesn't affect.
-const sparedText = "It doesn't affect outgoing calls, concurrency limits or rules with policy deny. Switch those rules individually."
+const killSwitchCaveat = "It doesn't affect outgoing calls, concurrency limits or rules with policy deny. Switch those rules individually."
 
 // killSwitch returns the kill switch that is in force, or nil.
 func (a *admin) killSwitch() *cluster.OverrideInfo {
@@ -105,7 +105,7 @@ func (a *admin) killSwitch() *cluster.OverrideInfo {
 
 // precedence ranks an override as cluster.Override describes. From weakest to strongest, an
 // override is for a rule name, a plan, a key, a key under its plan, or all rules.
-func strength(o cluster.OverrideInfo) (rank int) {
+func precedence(o cluster.OverrideInfo) (rank int) {
 	if o.Rule == "" {
 		return 4
 	}
@@ -122,26 +122,26 @@ func strength(o cluster.OverrideInfo) (rank int) {
 // limits, mode and block.
 func replaces(o, earlier cluster.OverrideInfo) bool {
 	hasSameScope := o.Rule == earlier.Rule && o.Digest == earlier.Digest
-	setsTheSame := o.Block == earlier.Block && slices.Equal(subjectsOf(changeOf(o)), subjectsOf(changeOf(earlier)))
+	setsTheSame := o.Block == earlier.Block && slices.Equal(settingsOf(changeOf(o)), settingsOf(changeOf(earlier)))
 	return earlier.Ended.IsZero() && hasSameScope && setsTheSame
 }
 
 // masks reports whether o temporarily hides an earlier override: both change the same setting for
 // the same key, and o ends first.
-func hides(o, earlier cluster.OverrideInfo) bool {
-	isSetByEarlier := func(subject string) bool { return slices.Contains(subjectsOf(changeOf(earlier)), subject) }
-	hasSameScope := isPartOf(o.Rule, earlier.Rule) && o.Digest == earlier.Digest
+func masks(o, earlier cluster.OverrideInfo) bool {
+	isSetByEarlier := func(subject string) bool { return slices.Contains(settingsOf(changeOf(earlier)), subject) }
+	hasSameScope := isSameOrPlanOf(o.Rule, earlier.Rule) && o.Digest == earlier.Digest
 	outlasts := earlier.Ended.IsZero() && earlier.Until.After(o.Until)
-	return hasSameScope && outlasts && slices.ContainsFunc(subjectsOf(changeOf(o)), isSetByEarlier)
+	return hasSameScope && outlasts && slices.ContainsFunc(settingsOf(changeOf(o)), isSetByEarlier)
 }
 
 // isSameOrPlanOf reports whether rule equals other, or is one of other's plans.
-func isPartOf(rule, other string) bool {
+func isSameOrPlanOf(rule, other string) bool {
 	return rule == other || strings.HasPrefix(rule, other+"@")
 }
 
 // settingsOf returns sorted identifiers for the settings that c changes, ignoring the new values.
-func subjectsOf(c bucket.Change) (subjects []string) {
+func settingsOf(c bucket.Change) (subjects []string) {
 	for _, l := range c.Limits {
 		l.Count, l.Burst = 1, 0
 		subjects = append(subjects, bucket.Change{Limits: []bucket.Limit{l}}.String())
@@ -160,8 +160,8 @@ func changeOf(o cluster.OverrideInfo) bucket.Change {
 }
 
 // formatOverride describes what an override sets, such as "one key has 20 per minute".
-func whatText(o cluster.OverrideInfo) string {
-	change := cmp.Or(changeText(changeOf(o)), o.Change)
+func formatOverride(o cluster.OverrideInfo) string {
+	change := cmp.Or(formatChange(changeOf(o)), o.Change)
 	switch {
 	case o.Block && change != "":
 		return "one key is blocked, and has " + change
@@ -174,8 +174,8 @@ func whatText(o cluster.OverrideInfo) string {
 }
 
 // overrideSummary describes an override with its end time, author and note, without a final period.
-func summary(o cluster.OverrideInfo) string {
-	text := fmt.Sprintf("%s until %s, by %s", whatText(o), dateText(o.Until), o.By)
+func overrideSummary(o cluster.OverrideInfo) string {
+	text := fmt.Sprintf("%s until %s, by %s", formatOverride(o), formatDate(o.Until), o.By)
 	if o.Note != "" {
 		text += " (“" + o.Note + "”)"
 	}

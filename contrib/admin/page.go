@@ -25,15 +25,15 @@ var (
 func parsePage() (*template.Template, error) {
 	return template.New("page").Funcs(template.FuncMap{
 		"style":    func() template.CSS { return template.CSS(styleText) },
-		"number":   number,
-		"plural":   count[int],
-		"duration": timeText,
-		"date":     dateText,
-		"limit":    limitText,
-		"spared":   func() string { return sparedText },
-		"what":     whatText,
-		"percent":  percent,
-		"tone":     tone,
+		"number":   formatNumber,
+		"plural":   pluralize[int],
+		"duration": formatDuration,
+		"date":     formatDate,
+		"limit":    formatLimit,
+		"spared":   func() string { return killSwitchCaveat },
+		"what":     formatOverride,
+		"percent":  percentUsed,
+		"tone":     usageClass,
 		"syntax":   func(l bucket.Limit) string { return bucket.Change{Limits: []bucket.Limit{l}}.String() },
 		"modes":    func() []bucket.Mode { return []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} },
 		"firstDay": func() string { return time.Now().UTC().Format(time.DateOnly) },
@@ -42,7 +42,7 @@ func parsePage() (*template.Template, error) {
 }
 
 // actionView holds the page data that comes from the submitted action, if any.
-type view struct {
+type actionView struct {
 	result
 	Proposal     proposal // shown for confirmation if its Question is set
 	Confirmation string   // random ID that detects a confirmation submitted twice
@@ -52,7 +52,7 @@ type view struct {
 
 // pageData is the input of the page template.
 type pageData struct {
-	view
+	actionView
 	Name           string
 	Cluster        string
 	Health         health
@@ -70,10 +70,10 @@ type pageData struct {
 
 // IsUnknown reports whether a lookup found no trace of the customer: no denial, and no usage,
 // override or exception of their own.
-func (v view) IsUnknown() bool {
+func (v actionView) IsUnknown() bool {
 	isOwn := func(f finding) bool {
 		hasOverride := slices.ContainsFunc(f.Overrides, func(o override) bool { return o.Digest != "" })
-		return f.Standing.IsTrouble() || f.Exists && !f.ForEverybody || hasOverride || len(f.Exceptions) > 0
+		return f.Standing.mayExplainDenial() || f.Exists && !f.ForEverybody || hasOverride || len(f.Exceptions) > 0
 	}
 	isLookUp := len(v.Buckets) > 0 && v.Done == ""
 	return isLookUp && !slices.ContainsFunc(v.Buckets, isOwn)
@@ -81,9 +81,9 @@ func (v view) IsUnknown() bool {
 
 // IsOpen reports whether the page expands finding i. It expands possible denials, the first finding
 // if it has usage, and the findings for the last action's rule.
-func (v view) IsOpen(i int) bool {
+func (v actionView) IsOpen(i int) bool {
 	f := v.Buckets[i]
-	return f.Standing.IsTrouble() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")
+	return f.Standing.mayExplainDenial() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")
 }
 
 // customerOf returns the fields of a form that describe a customer.
@@ -113,9 +113,9 @@ func (a *admin) addLists(ctx context.Context, data *pageData) {
 	}
 }
 
-func (a *admin) page(w http.ResponseWriter, r *http.Request, status int, v view) {
+func (a *admin) renderPage(w http.ResponseWriter, r *http.Request, status int, v actionView) {
 	s := a.status()
-	data := pageData{view: v, Name: s.Name, Cluster: s.Cluster, Members: s.Members, CutOff: s.MaybeCutOff, KillSwitch: a.killSwitch()}
+	data := pageData{actionView: v, Name: s.Name, Cluster: s.Cluster, Members: s.Members, CutOff: s.MaybeCutOff, KillSwitch: a.killSwitch()}
 	data.Health = healthOf(&s, data.KillSwitch != nil)
 	if v.Proposal.Question == "" {
 		a.addLists(r.Context(), &data)

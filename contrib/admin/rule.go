@@ -33,7 +33,7 @@ func (a *admin) rules() []rule {
 		result := rule{
 			Name: r.FullName(), Limits: r.Limits(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(),
 			Text: strings.TrimSuffix(r.Text(), "; mode "+r.Mode().String()), Program: program.Text(),
-			Exceptions: len(exception.List(program)), Overridden: differences(program, r),
+			Exceptions: len(exception.List(program)), Overridden: describeDiff(program, r),
 		}
 		for _, d := range decisions {
 			switch {
@@ -53,7 +53,7 @@ func (a *admin) rules() []rule {
 // allRules returns the known rules, without duplicates.
 func (a *admin) allRules() (rules []*bucket.Rule) {
 	seen := map[string]bool{}
-	for _, e := range a.entries() {
+	for _, e := range a.ruleSources() {
 		if id := e.Rule.String(); !seen[id] {
 			seen[id] = true
 			rules = append(rules, e.Rule)
@@ -63,11 +63,11 @@ func (a *admin) allRules() (rules []*bucket.Rule) {
 }
 
 // rulesNamed returns the known rules that an override for a name would change.
-func (a *admin) rulesNamed(name string) []*bucket.Rule { return under(a.allRules(), name) }
+func (a *admin) rulesNamed(name string) []*bucket.Rule { return filterByName(a.allRules(), name) }
 
-func under(rules []*bucket.Rule, name string) (found []*bucket.Rule) {
+func filterByName(rules []*bucket.Rule, name string) (found []*bucket.Rule) {
 	for _, rule := range rules {
-		if isUnder(rule, name) {
+		if matchesName(rule, name) {
 			found = append(found, rule)
 		}
 	}
@@ -76,7 +76,7 @@ func under(rules []*bucket.Rule, name string) (found []*bucket.Rule) {
 
 // matchesName reports whether name selects rule. A rule's name also selects its plans, and ""
 // selects all rules.
-func isUnder(rule *bucket.Rule, name string) bool {
+func matchesName(rule *bucket.Rule, name string) bool {
 	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, name)
 }
 

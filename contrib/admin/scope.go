@@ -18,14 +18,14 @@ import (
 type scope struct {
 	name        string         // rule or plan name; "" for all rules
 	key, digest string         // "" for all keys
-	text        string         // description for the confirmation prompt
+	description string         // description for the confirmation prompt
 	rules       []*bucket.Rule // known rules that match name, without overrides applied
 }
 
 // scopeOf returns the scope that a form selects: a rule, and optionally a key.
 func (a *admin) scopeOf(ctx context.Context, form url.Values) (scope, error) {
 	name := form.Get("rule")
-	if namesKey(form) {
+	if hasKeyField(form) {
 		t, err := a.oneTarget(ctx, form)
 		if err != nil {
 			return scope{}, err
@@ -34,9 +34,9 @@ func (a *admin) scopeOf(ctx context.Context, form url.Values) (scope, error) {
 	}
 	rules := a.rulesNamed(name)
 	if name == "" || len(rules) == 0 {
-		return scope{}, notFound(fmt.Sprintf("no rule has the name %q", name))
+		return scope{}, notFoundError(fmt.Sprintf("no rule has the name %q", name))
 	}
-	return scope{name: name, text: "all keys under " + name, rules: rules}, nil
+	return scope{name: name, description: "all keys under " + name, rules: rules}, nil
 }
 
 func (a *admin) scopeOfKey(t target, name string) (scope, error) {
@@ -44,12 +44,12 @@ func (a *admin) scopeOfKey(t target, name string) (scope, error) {
 		return scope{}, errors.New("an override can't apply to the empty key; change the rule's limits instead, or set them to 0 to block all requests")
 	}
 	others := slices.DeleteFunc(a.rulesNamed(name), func(r *bucket.Rule) bool { return r.FullName() == t.Rule.FullName() })
-	return scope{name, t.Key, a.digest(t.Bucket), t.under(name), append([]*bucket.Rule{t.Rule}, others...)}, nil
+	return scope{name, t.Key, a.digest(t.Bucket), t.describe(name), append([]*bucket.Rule{t.Rule}, others...)}, nil
 }
 
 // unusedKeyWarning returns a warning if the scope's key has no usage and so may be wrong. Otherwise
 // it returns "".
-func (a *admin) doubtAboutKey(ctx context.Context, s scope) string {
+func (a *admin) unusedKeyWarning(ctx context.Context, s scope) string {
 	if s.key == "" {
 		return ""
 	}
@@ -76,10 +76,10 @@ func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
 func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
 	rules, all := a.inForce(s), a.node.Overrides()
 	for i, rule := range rules {
-		if !reaches(o.Rule, rule) {
+		if !appliesTo(o.Rule, rule) {
 			continue
 		}
-		stronger := slices.DeleteFunc(applying(all, rule, s.digest), func(other cluster.OverrideInfo) bool { return strength(other) <= strength(o) })
+		stronger := slices.DeleteFunc(applicableOverrides(all, rule, s.digest), func(other cluster.OverrideInfo) bool { return precedence(other) <= precedence(o) })
 		for _, next := range append([]cluster.OverrideInfo{o}, stronger...) {
 			if changed, err := rules[i].Apply(changeOf(next)); err == nil {
 				rules[i] = changed
@@ -92,17 +92,17 @@ func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
 // effects describes how each of the scope's rules differs after a change, or why it doesn't.
 func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effects []string) {
 	for i, rule := range s.rules {
-		text := differences(before[i], after[i])
+		text := describeDiff(before[i], after[i])
 		wanted, err := before[i].Apply(change)
 		switch {
 		case text != "":
 		case change.String() == "": // a block, or the end of an override
 			continue
-		case !reaches(s.name, rule):
+		case !appliesTo(s.name, rule):
 			text = fmt.Sprintf("not affected, and stays in mode %v", after[i].Mode())
 		case err != nil:
 			text = "no effect, because it has no such limit"
-		case differences(before[i], wanted) != "":
+		case describeDiff(before[i], wanted) != "":
 			text = "no effect while a stronger override is in force"
 		default:
 			text = "the same as now"
@@ -114,10 +114,10 @@ func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effe
 
 // describeDiff describes how a rule's limits and mode changed, and which limits stayed the same. It
 // returns "" if nothing changed.
-func differences(before, after *bucket.Rule) string {
+func describeDiff(before, after *bucket.Rule) string {
 	var changed, kept []string
 	for i, l := range before.Limits() {
-		if old, next := limitText(l), limitText(after.Limits()[i]); old != next {
+		if old, next := formatLimit(l), formatLimit(after.Limits()[i]); old != next {
 			changed = append(changed, "from "+old+" to "+next)
 		} else {
 			kept = append(kept, old+" stays")
@@ -138,15 +138,15 @@ func differences(before, after *bucket.Rule) string {
 
 // whyIneffective explains why o doesn't yet have its intended effect, or returns "". rules are the
 // rules in force after o was created.
-func hindrance(o cluster.OverrideInfo, rules []*bucket.Rule) string {
+func whyIneffective(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	for _, rule := range rules {
-		if !reaches(o.Rule, rule) {
+		if !appliesTo(o.Rule, rule) {
 			continue
 		}
 		if o.Block && rule.Mode() != bucket.Enforce {
 			return fmt.Sprintf("%s is in mode %v and denies no requests.", rule.FullName(), rule.Mode())
 		}
-		if wanted, err := rule.Apply(changeOf(o)); err == nil && differences(rule, wanted) != "" {
+		if wanted, err := rule.Apply(changeOf(o)); err == nil && describeDiff(rule, wanted) != "" {
 			return fmt.Sprintf("a stronger override takes precedence for %s.", rule.FullName())
 		}
 	}

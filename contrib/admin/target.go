@@ -29,7 +29,7 @@ const (
 )
 
 // plainKeySource returns the source for keys that a service passes directly to the node.
-func plainKey() catalog.Source {
+func plainKeySource() catalog.Source {
 	return catalog.Source{Text: "key", Fields: []string{"key"}, Key: func(v catalog.Values) (string, error) {
 		if v["key"] == "" {
 			return "", middleware.ErrNoKey
@@ -39,8 +39,8 @@ func plainKey() catalog.Source {
 }
 
 // ruleSources returns every pair of a known rule and one of its key sources.
-func (a *admin) entries() (all []route) {
-	chosen := []catalog.Source{plainKey()} // key sources for rules that no route names
+func (a *admin) ruleSources() (all []route) {
+	chosen := []catalog.Source{plainKeySource()} // key sources for rules that no route names
 	for _, e := range a.routes() {
 		if e.Rule == nil {
 			chosen = append(chosen, e.Source)
@@ -84,12 +84,12 @@ type field struct {
 }
 
 // Hint returns a label that lists the rules that use the field.
-func (f field) Hint() string { return "for " + someOf(f.Rules) }
+func (f field) Hint() string { return "for " + abbreviateList(f.Rules) }
 
 // fields returns the fields that the key functions read, sorted by name.
 func (a *admin) fields() (all []field) {
 	rules := map[string][]string{}
-	for _, e := range a.entries() {
+	for _, e := range a.ruleSources() {
 		for _, name := range formFields(e.Source) {
 			rules[name] = append(rules[name], e.Rule.Name())
 		}
@@ -121,18 +121,18 @@ type target struct {
 
 // formSelects reports whether rule matches the form's rule and text fields. The text distinguishes
 // rules with the same name, such as per-tenant rules.
-func matches(form url.Values, rule *bucket.Rule) bool {
-	return isUnder(rule, form.Get("rule")) && cmp.Or(form.Get("text"), rule.Text()) == rule.Text()
+func formSelects(form url.Values, rule *bucket.Rule) bool {
+	return matchesName(rule, form.Get("rule")) && cmp.Or(form.Get("text"), rule.Text()) == rule.Text()
 }
 
 // targets returns the buckets of the customer in a form. If Options.Find knows the customer's plan,
 // the other plans are left out.
 func (a *admin) targets(ctx context.Context, form url.Values) (found []target, err error) {
-	own, err := a.find(ctx, form)
+	own, err := a.findTargets(ctx, form)
 	if err != nil {
 		return nil, err
 	}
-	derived, deriveErr := a.derive(ctx, form)
+	derived, deriveErr := a.deriveTargets(ctx, form)
 	if deriveErr != nil && form.Get("key") == "" { // "key" stands for any field, so it needn't fit every source
 		return nil, deriveErr
 	}
@@ -142,14 +142,14 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 		})
 	})
 	isExact := hasExactKey(form)
-	for _, t := range slices.Concat(derived, own, a.amongTopKeys(form)) {
+	for _, t := range slices.Concat(derived, own, a.topKeyTargets(form)) {
 		if isExact {
 			t.Key = form.Get(exactField)
 		}
 		t.forEverybody = t.forEverybody || t.Key == ""
 		hasKey := t.Key != "" || isExact
 		isKnown := slices.ContainsFunc(found, func(o target) bool { return o.Key == t.Key && o.Rule.String() == t.Rule.String() })
-		if hasKey && !isKnown && matches(form, t.Rule) {
+		if hasKey && !isKnown && formSelects(form, t.Rule) {
 			found = append(found, t)
 		}
 	}
@@ -162,9 +162,9 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 // deriveTargets computes the customer's keys from a form, using the routes' key functions. A key is
 // "" if the form lacks its fields. deriveErr is the first error from a key function that rejected
 // the input.
-func (a *admin) derive(ctx context.Context, form url.Values) (found []target, deriveErr error) {
-	for _, e := range a.entries() {
-		if !matches(form, e.Rule) {
+func (a *admin) deriveTargets(ctx context.Context, form url.Values) (found []target, deriveErr error) {
+	for _, e := range a.ruleSources() {
+		if !formSelects(form, e.Rule) {
 			continue
 		}
 		key, err := a.keyFor(ctx, e, form)
@@ -179,7 +179,7 @@ func (a *admin) derive(ctx context.Context, form url.Values) (found []target, de
 
 // findTargets calls Options.Find for the form's customer, and returns the buckets whose rules the
 // form selects.
-func (a *admin) find(ctx context.Context, form url.Values) (found []target, err error) {
+func (a *admin) findTargets(ctx context.Context, form url.Values) (found []target, err error) {
 	customer := strings.TrimSpace(form.Get(fieldPrefix + customerField))
 	if customer == "" || a.options.Find == nil {
 		return nil, nil
@@ -189,7 +189,7 @@ func (a *admin) find(ctx context.Context, form url.Values) (found []target, err 
 		return nil, fmt.Errorf("%s: %w", customerField, err)
 	}
 	for _, b := range buckets {
-		if matches(form, b.Rule) {
+		if formSelects(form, b.Rule) {
 			found = append(found, target{Bucket: b})
 		}
 	}
@@ -198,7 +198,7 @@ func (a *admin) find(ctx context.Context, form url.Values) (found []target, err 
 
 // topKeyTargets searches the top keys for the form's exact key. This finds the rules of the key's
 // recent requests, which the page may not otherwise know.
-func (a *admin) amongTopKeys(form url.Values) (found []target) {
+func (a *admin) topKeyTargets(form url.Values) (found []target) {
 	if !hasExactKey(form) {
 		return nil
 	}
@@ -214,7 +214,7 @@ func (a *admin) amongTopKeys(form url.Values) (found []target) {
 
 // hasKeyField reports whether a form selects a single key. Even an empty field does, so that a
 // script with an unset variable doesn't change a rule for all keys.
-func namesKey(form url.Values) bool {
+func hasKeyField(form url.Values) bool {
 	for name := range form {
 		if name == "key" || name == exactField || strings.HasPrefix(name, fieldPrefix) {
 			return true
@@ -245,7 +245,7 @@ func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, e
 	if asTyped == key || asTyped == "" {
 		return key, err
 	}
-	if usage, _ := a.node.Usage(ctx, e.Rule, asTyped); exists(usage) && !usage.Shared {
+	if usage, _ := a.node.Usage(ctx, e.Rule, asTyped); isUsedOrBlocked(usage) && !usage.Shared {
 		return asTyped, nil
 	}
 	return key, err
@@ -267,21 +267,21 @@ func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 
 // requireTargets returns the buckets of the form's customer. If there are none, it returns an error
 // that tells the operator what to enter.
-func (a *admin) someTargets(ctx context.Context, form url.Values) ([]target, error) {
+func (a *admin) requireTargets(ctx context.Context, form url.Values) ([]target, error) {
 	targets, err := a.targets(ctx, form)
 	if err != nil || len(targets) > 0 {
 		return targets, err
 	}
 	var sources []string
-	for _, e := range a.entries() {
-		if matches(form, e.Rule) && len(e.Source.Fields) > 0 {
+	for _, e := range a.ruleSources() {
+		if formSelects(form, e.Rule) && len(e.Source.Fields) > 0 {
 			sources = append(sources, e.Rule.Name()+" needs "+strings.Join(formFields(e.Source), ", "))
 		}
 	}
 	if len(sources) == 0 && form.Get("rule") != "" {
-		return nil, notFound(fmt.Sprintf("no rule has the name %q", form.Get("rule")))
+		return nil, notFoundError(fmt.Sprintf("no rule has the name %q", form.Get("rule")))
 	}
-	return nil, notFound("no rule can derive a key from this input; " + cmp.Or(strings.Join(slices.Compact(sources), "; "), "check the customer"))
+	return nil, notFoundError("no rule can derive a key from this input; " + cmp.Or(strings.Join(slices.Compact(sources), "; "), "check the customer"))
 }
 
 // oneTarget returns the bucket that an action changes.
@@ -289,7 +289,7 @@ func (a *admin) oneTarget(ctx context.Context, form url.Values) (target, error) 
 	if form.Get("rule") == "" {
 		return target{}, errors.New("rule: missing; set it to the name of a rule")
 	}
-	targets, err := a.someTargets(ctx, form)
+	targets, err := a.requireTargets(ctx, form)
 	if err != nil {
 		return target{}, err
 	}
@@ -304,10 +304,10 @@ func (a *admin) oneTarget(ctx context.Context, form url.Values) (target, error) 
 }
 
 // String describes the bucket for a confirmation prompt.
-func (t target) String() string { return t.under(t.Rule.Name()) }
+func (t target) String() string { return t.describe(t.Rule.Name()) }
 
 // describe describes the bucket, using the given rule or plan name.
-func (t target) under(name string) string {
+func (t target) describe(name string) string {
 	if t.forEverybody {
 		return "the bucket that ALL clients share under " + name
 	}

@@ -12,23 +12,23 @@ import (
 // This file formats numbers, times and limits for display.
 
 // formatNumber formats a non-negative number with thousands separators, such as "69,894".
-func number(n int64) string {
+func formatNumber(n int64) string {
 	if n < 1000 {
 		return strconv.FormatInt(n, 10)
 	}
-	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
+	return fmt.Sprintf("%s,%03d", formatNumber(n/1000), n%1000)
 }
 
 // pluralize formats a number with its noun, such as "1 member" or "3 members".
-func count[N int | int64](n N, noun string) string {
+func pluralize[N int | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
-	return number(int64(n)) + " " + noun + "s"
+	return formatNumber(int64(n)) + " " + noun + "s"
 }
 
 // abbreviateList formats the beginning of a list, such as "a, b, c and 2 more".
-func someOf(names []string) string {
+func abbreviateList(names []string) string {
 	const most = 3
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
@@ -37,7 +37,7 @@ func someOf(names []string) string {
 }
 
 // formatLimit formats a limit, such as "1,000 per calendar month (quota)" or "5 per 10 seconds".
-func limitText(l bucket.Limit) string {
+func formatLimit(l bucket.Limit) string {
 	name := l.Name
 	l.Name = ""
 	_, text, _ := strings.Cut(l.String(), " ")
@@ -53,19 +53,19 @@ func limitText(l bucket.Limit) string {
 		text = strings.Join(append([]string{"per", period}, rest...), " ")
 	}
 	if rest, _, hasBurst := strings.Cut(text, " burst "); hasBurst {
-		text = rest + " burst " + number(l.Burst)
+		text = rest + " burst " + formatNumber(l.Burst)
 	}
 	if name != "" {
 		text += " (" + name + ")"
 	}
-	return number(l.Count) + " " + text
+	return formatNumber(l.Count) + " " + text
 }
 
 // formatChange formats a change, such as "20 per minute, mode shadow".
-func changeText(c bucket.Change) string {
+func formatChange(c bucket.Change) string {
 	var parts []string
 	for _, l := range c.Limits {
-		parts = append(parts, limitText(l))
+		parts = append(parts, formatLimit(l))
 	}
 	if c.HasMode {
 		parts = append(parts, "mode "+c.Mode.String())
@@ -75,10 +75,10 @@ func changeText(c bucket.Change) string {
 
 // formatDate formats t in UTC, because a page without scripts doesn't know the operator's time
 // zone.
-func dateText(t time.Time) string { return t.UTC().Format("Mon 2 Jan 2006, 15:04 UTC") }
+func formatDate(t time.Time) string { return t.UTC().Format("Mon 2 Jan 2006, 15:04 UTC") }
 
 // formatDuration formats d in its two largest units, such as "3 h 20 min".
-func timeText(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d == bucket.Never {
 		return "never"
 	}

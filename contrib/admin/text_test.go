@@ -15,7 +15,7 @@ func TestLimitText(t *testing.T) {
 		"5 per 100ms burst 9":                             "5 per 100ms burst 9",
 		"2 concurrent":                                    "2 concurrent",
 	} {
-		if got := limitText(bucket.MustRule("api", text).Limits()[0]); got != want {
+		if got := formatLimit(bucket.MustRule("api", text).Limits()[0]); got != want {
 			t.Errorf("formatLimit(%q) = %q, want %q", text, got, want)
 		}
 	}

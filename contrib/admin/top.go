@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	topKeysOnPage  = 10          // keys shown in each list
-	topKeysTimeout = time.Second // total time for reading the usage of all keys
-	topKeysAtOnce  = 16          // maximum number of concurrent usage reads
-	nearPercent    = 80          // usage at which a key is highlighted as near its limit
+	topKeysOnPage    = 10          // keys shown in each list
+	topKeysTimeout   = time.Second // total time for reading the usage of all keys
+	maxUsageReads    = 16          // maximum number of concurrent usage reads
+	nearLimitPercent = 80          // usage at which a key is highlighted as near its limit
 )
 
 // topKeys is a cluster.TopKeys as shown on the page and in JSON.
@@ -42,17 +42,17 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 	defer cancel()
 	var reads sync.WaitGroup
 	defer reads.Wait()
-	slots := make(chan struct{}, topKeysAtOnce)
+	sem := make(chan struct{}, maxUsageReads)
 	convert := func(keys []cluster.TopKey) []*topKey {
 		converted := []*topKey{}
 		for _, k := range keys[:min(n, len(keys))] {
 			rule := withoutPriority(k.Rule)
 			key := &topKey{Rule: rule.FullName(), Text: rule.Text(), Key: k.Key, Truncated: k.Truncated, Count: k.Count, MaxOvercount: k.MaxOvercount}
 			converted = append(converted, key)
-			slots <- struct{}{}
+			sem <- struct{}{}
 			reads.Go(func() {
-				defer func() { <-slots }()
-				key.Usage = a.longestUsage(ctx, k)
+				defer func() { <-sem }()
+				key.Usage = a.quotaUsage(ctx, k)
 			})
 		}
 		return converted
@@ -66,7 +66,7 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 
 // quotaUsage returns a key's usage under its quota, the limit with the longest period. It returns
 // nil if the usage can't be read.
-func (a *admin) longestUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
+func (a *admin) quotaUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
 	if k.Truncated {
 		return nil
 	}
@@ -84,8 +84,8 @@ func (k topKey) FitsForm() bool {
 	return !k.Truncated && utf8.ValidString(k.Key) && !strings.ContainsAny(k.Key, "\r\n\x00")
 }
 
-// percent returns how much of a limit is used, rounded down.
-func percent(u bucket.LimitUsage) int64 {
+// percentUsed returns how much of a limit is used, rounded down.
+func percentUsed(u bucket.LimitUsage) int64 {
 	if u.Limit.Capacity() == 0 {
 		return 100
 	}
@@ -93,11 +93,11 @@ func percent(u bucket.LimitUsage) int64 {
 }
 
 // usageClass returns the CSS class that highlights a limit that is used up, or nearly so.
-func tone(u bucket.LimitUsage) string {
+func usageClass(u bucket.LimitUsage) string {
 	switch {
 	case u.Remaining == 0:
 		return "bad"
-	case percent(u) >= nearPercent:
+	case percentUsed(u) >= nearLimitPercent:
 		return "warn"
 	}
 	return "good"

@@ -59,7 +59,7 @@ const (
 	// minDistinctDeltas is the minimum number of distinct differences between adjacent characters.
 	// Patterns such as abcdabcd or 0123456789 have few; random strings have many, even if they are
 	// all digits.
-	minSteps = 8
+	minDistinctDeltas = 8
 )
 
 // placeholder matches words typical of configuration templates, and unexpanded commands, variables
@@ -80,13 +80,13 @@ func (s Secret) Check() error {
 		return fmt.Errorf("is a placeholder, a command, or the name of a variable or a file; %s", remedy)
 	case strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' || c > '~' }):
 		return fmt.Errorf("has a space, or a character that isn't visible ASCII; %s", remedy)
-	case countSteps(text) < minSteps:
+	case countDistinctDeltas(text) < minDistinctDeltas:
 		return fmt.Errorf("follows a pattern that is easy to guess; %s", remedy)
 	}
 	return nil
 }
 
-func countSteps(text string) int {
+func countDistinctDeltas(text string) int {
 	steps := map[byte]bool{}
 	for i := 1; i < len(text); i++ {
 		steps[text[i]-text[i-1]] = true

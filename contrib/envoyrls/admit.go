@@ -37,7 +37,7 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 			a.undo()
 		}
 	}()
-	denied, halfTime := make(chan []part, 1), halfTimeOf(ctx, parts)
+	denied, halfTime := make(chan []part, 1), halfwayTimer(ctx, parts)
 	for {
 		select {
 		case result := <-admitted:
@@ -50,7 +50,7 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 			isOverruled <- true
 			return
 		case <-ctx.Done(): // Envoy may let the request pass, so don't refund the charges
-			fail(parts, ctx.Err())
+			failAll(parts, ctx.Err())
 			return
 		}
 	}
@@ -58,7 +58,7 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 
 // halfwayTimer returns a channel that fires halfway to ctx's deadline. It returns nil if there is
 // no deadline, or if there is only one part.
-func halfTimeOf(ctx context.Context, parts []part) <-chan time.Time {
+func halfwayTimer(ctx context.Context, parts []part) <-chan time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok || len(parts) < 2 {
 		return nil
@@ -81,9 +81,9 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 			charges = append(charges, middleware.RemoteCharge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens, Timing: p.timing})
 		}
 	}
-	req, denial, err := s.shared.Admit(ctx, charges, middleware.NobodyWaits)
+	req, denial, err := s.middleware.Admit(ctx, charges, middleware.NobodyWaits)
 	if err != nil {
-		fail(parts, err)
+		failAll(parts, err)
 		return admission{parts: parts}
 	}
 	for i, p := range limited {
@@ -93,7 +93,7 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 			p.err = errSkipped
 		}
 		if p.timing == middleware.Later {
-			keepToken(&p.decision)
+			restorePeekedToken(&p.decision)
 		}
 	}
 	if denial != nil {
@@ -107,18 +107,18 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<- []part) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	forEach(len(parts), func(i int) {
+	forEachParallel(len(parts), func(i int) {
 		p := parts[i]
 		if p.Rule == nil || p.timing == middleware.Incurred {
 			return
 		}
-		p.decision, p.err = s.shared.Peek(ctx, p.Rule, p.Key, max(1, p.tokens))
-		if !p.over() {
+		p.decision, p.err = s.middleware.Peek(ctx, p.Rule, p.Key, max(1, p.tokens))
+		if !p.isOverLimit() {
 			return
 		}
 		cancel()
 		result := slices.Clone(parts)
-		fail(result, errSkipped)
+		failAll(result, errSkipped)
 		result[i] = p
 		select {
 		case denied <- result:
@@ -128,7 +128,7 @@ func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<-
 }
 
 // failAll sets err on every part, which marks it as undecided.
-func fail(parts []part, err error) {
+func failAll(parts []part, err error) {
 	for i := range parts {
 		parts[i].err = err
 	}
@@ -136,7 +136,7 @@ func fail(parts []part, err error) {
 
 // restorePeekedToken corrects d.Remaining after a peek for one token, which the decision subtracts
 // although it was never charged.
-func keepToken(d *bucket.Decision) {
+func restorePeekedToken(d *bucket.Decision) {
 	if d.Allowed && !d.WouldDeny {
 		d.Remaining = min(d.Remaining+1, d.Limit.Capacity())
 	}

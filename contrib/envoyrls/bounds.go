@@ -43,13 +43,13 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.MaxConcurrentStreams(maxCalls),
 		// Use a tap handle, because an interceptor runs only after the whole request has arrived.
 		grpc.InTapHandle(func(ctx context.Context, _ *tap.Info) (context.Context, error) {
-			if !calls.take(1) {
+			if !calls.tryAcquire(1) {
 				return ctx, status.Errorf(codes.ResourceExhausted, "envoyrls: %d calls are running; add replicas", maxCalls)
 			}
 			ctx, cancel := context.WithTimeout(ctx, callTimeout)
 			context.AfterFunc(ctx, func() {
 				cancel()
-				calls.giveBack(1)
+				calls.release(1)
 			})
 			return ctx, nil
 		}),
@@ -63,12 +63,12 @@ type budget struct {
 }
 
 // tryAcquire reserves n units if they fit within the limit, and reports whether it did.
-func (b *budget) take(n int) bool {
+func (b *budget) tryAcquire(n int) bool {
 	if b.used.Add(int64(n)) > b.limit {
-		b.giveBack(n)
+		b.release(n)
 		return false
 	}
 	return true
 }
 
-func (b *budget) giveBack(n int) { b.used.Add(-int64(n)) }
+func (b *budget) release(n int) { b.used.Add(-int64(n)) }

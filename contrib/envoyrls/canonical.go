@@ -23,7 +23,7 @@ func canonical(key, value string) string {
 		return cleanPath(value)
 	case hasWord(key, "host", "authority", "domain"):
 		return middleware.HeaderKey("Host", value)
-	case hasScheme(value):
+	case hasAuthScheme(value):
 		// The protocol can't reject a request as malformed, so all invalid credentials share a
 		// bucket.
 		return cmp.Or(middleware.HeaderKey("Authorization", value), "Basic")
@@ -80,7 +80,7 @@ func withoutParameters(target string) string {
 }
 
 // hasAuthScheme reports whether value begins with an Authorization scheme, such as "Bearer".
-func hasScheme(value string) bool {
+func hasAuthScheme(value string) bool {
 	scheme, rest := middleware.CutScheme(value)
 	return rest != "" && slices.Contains([]string{"basic", "bearer", "token"}, strings.ToLower(scheme))
 }

@@ -61,7 +61,7 @@ type Config struct {
 // envoyproxy/ratelimit ignores is not an error; see Config.Warnings.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)
-	b.read(name, data)
+	b.addFile(name, data)
 	return b.config()
 }
 
@@ -83,10 +83,10 @@ func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	for _, path := range paths {
 		data, err := readFile(path)
 		if err != nil {
-			b.faults = append(b.faults, err)
+			b.errs = append(b.errs, err)
 			continue
 		}
-		b.read(path, data)
+		b.addFile(path, data)
 	}
 	return b.config()
 }
@@ -116,7 +116,7 @@ func readFile(path string) ([]byte, error) {
 // Find implements Source.
 func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
 	m, known := search(c.domains, domain, entries)
-	m.isOfConfig = true
+	m.fromConfig = true
 	return m, known
 }
 

@@ -17,7 +17,7 @@ const maxDepth = 100
 
 // builder builds a Config from one or more files.
 type builder struct {
-	report
+	diagnostics
 	options   []bucket.RuleOption
 	result    Config
 	definedAt map[childKey]string // the file and line of each child
@@ -43,15 +43,15 @@ func (b *builder) config() (*Config, error) {
 }
 
 // addFile parses a file and adds its descriptors to the Config.
-func (b *builder) read(name string, data []byte) {
+func (b *builder) addFile(name string, data []byte) {
 	b.file = name
 	f, ok := b.decode(data)
 	if !ok {
 		return
 	}
-	b.otherFields(f.Other)
+	b.checkUnknownFields(f.Other)
 	if f.Domain == "" {
-		b.fault(f.At, "missing domain; add domain: and a name at the start of the file")
+		b.errorf(f.At, "missing domain; add domain: and a name at the start of the file")
 		return
 	}
 	t := b.result.domains[f.Domain]
@@ -59,22 +59,22 @@ func (b *builder) read(name string, data []byte) {
 		t = &tree{strict: true}
 		b.result.domains[f.Domain] = t
 	}
-	b.descriptors(f.Descriptors, f.At, t, escape(f.Domain), maxDepth)
+	b.addDescriptors(f.Descriptors, f.At, t, escape(f.Domain), maxDepth)
 }
 
 // addDescriptors recursively adds the descriptors in list below t. at is t's position in the file,
 // path is t's rule name, and depth is the number of levels still allowed.
-func (b *builder) descriptors(list []*descriptor, at position, t *tree, path string, depth int) {
+func (b *builder) addDescriptors(list []*descriptor, at position, t *tree, path string, depth int) {
 	for _, d := range list {
 		if d == nil {
 			d = &descriptor{At: at}
 		}
 		if depth == 0 {
-			b.fault(d.At, "more than %d levels of descriptors; use fewer", maxDepth)
+			b.errorf(d.At, "more than %d levels of descriptors; use fewer", maxDepth)
 			return
 		}
-		b.otherFields(d.Other)
-		child := b.child(t, d)
+		b.checkUnknownFields(d.Other)
+		child := b.addChild(t, d)
 		if child == nil {
 			continue
 		}
@@ -83,35 +83,35 @@ func (b *builder) descriptors(list []*descriptor, at position, t *tree, path str
 			below += "=" + escape(d.Value)
 		}
 		child.leaf = b.leaf(d, below)
-		b.descriptors(d.Descriptors, d.At, child, below, depth-1)
+		b.addDescriptors(d.Descriptors, d.At, child, below, depth-1)
 	}
 }
 
 // addChild adds a child for d to t and returns it. If d is invalid, it records an error and returns
 // nil.
-func (b *builder) child(t *tree, d *descriptor) *tree {
+func (b *builder) addChild(t *tree, d *descriptor) *tree {
 	if d.Key == "" {
-		b.fault(d.At, "missing key; every descriptor needs a key")
+		b.errorf(d.At, "missing key; every descriptor needs a key")
 		return nil
 	}
 	p := childKey{t, pair{d.Key, d.Value}}
 	if first, exists := b.definedAt[p]; exists {
-		b.fault(d.At, "duplicate key %.50q with the value %.50q, first defined at %s; keep one", d.Key, d.Value, first)
+		b.errorf(d.At, "duplicate key %.50q with the value %.50q, first defined at %s; keep one", d.Key, d.Value, first)
 		return nil
 	}
 	b.definedAt[p] = fmt.Sprintf("%s:%d", b.file, d.At.line)
 	switch {
 	case strings.Contains(d.Key+d.Value, "*"):
 		w := newWildcard(d.Key, d.Value, bool(d.ShareThreshold))
-		t.wild = append(t.wild, w)
+		t.wildcards = append(t.wildcards, w)
 		return w.child
 	case bool(d.ShareThreshold):
-		b.fault(d.At, "share_threshold needs a value with *; add a wildcard or remove share_threshold")
+		b.errorf(d.At, "share_threshold needs a value with *; add a wildcard or remove share_threshold")
 		return nil
 	case d.Value == "":
-		return t.childAlone(d.Key)
+		return t.ensureAnyValueChild(d.Key)
 	}
-	return t.child(d.Key, d.Value)
+	return t.ensureChild(d.Key, d.Value)
 }
 
 // leaf returns the limit for descriptors that end at this level.
@@ -120,32 +120,32 @@ func (b *builder) leaf(d *descriptor, path string) Match {
 	if limit == nil {
 		return Match{}
 	}
-	b.otherFields(limit.Other)
-	m := Match{Name: limit.Name, Replaces: b.replaces(limit), Unlimited: bool(limit.Unlimited), Quota: bool(d.QuotaMode), Metadata: metadata}
+	b.checkUnknownFields(limit.Other)
+	m := Match{Name: limit.Name, Replaces: b.replacedNames(limit), Unlimited: bool(limit.Unlimited), Quota: bool(d.QuotaMode), Metadata: metadata}
 	if !m.Unlimited {
-		m.Rule = b.rule(d, path)
+		m.Rule = b.addRule(d, path)
 	} else if _, hasUnit := unitOf(limit.Unit); hasUnit {
-		b.fault(limit.At, "an unlimited descriptor can't have a unit; remove unit or unlimited")
+		b.errorf(limit.At, "an unlimited descriptor can't have a unit; remove unit or unlimited")
 	}
 	return m
 }
 
 // addRule creates the rule for d's limit and adds it to the Config. If it can't, it records an
 // error and returns nil.
-func (b *builder) rule(d *descriptor, path string) *bucket.Rule {
-	limit, count := d.RateLimit, b.count(d.RateLimit)
+func (b *builder) addRule(d *descriptor, path string) *bucket.Rule {
+	limit, count := d.RateLimit, b.parseCount(d.RateLimit)
 	u, known := unitOf(limit.Unit)
 	if !known {
-		b.fault(limit.At, "unknown unit %.50q; choose second, minute, hour, day, week, month or year", limit.Unit)
+		b.errorf(limit.At, "unknown unit %.50q; choose second, minute, hour, day, week, month or year", limit.Unit)
 		return nil
 	}
 	options := b.options
 	if d.ShadowMode {
 		options = append(slices.Clip(options), bucket.WithMode(bucket.Shadow))
 	}
-	rule, err := bucket.NewRule(ruleName(path), []bucket.Limit{window(count, u.per)}, options...)
+	rule, err := bucket.NewRule(ruleName(path), []bucket.Limit{alignedWindow(count, u.per)}, options...)
 	if err != nil { // an error in the caller's options
-		b.fault(limit.At, "%v", err)
+		b.errorf(limit.At, "%v", err)
 		return nil
 	}
 	b.result.rules = append(b.result.rules, rule)
@@ -154,33 +154,33 @@ func (b *builder) rule(d *descriptor, path string) *bucket.Rule {
 
 // parseCount parses requests_per_unit in any YAML 1.1 integer syntax, such as 1_000 or 0x10, with
 // or without quotes.
-func (b *builder) count(limit *rateLimit) int64 {
+func (b *builder) parseCount(limit *rateLimit) int64 {
 	if limit.Requests.ShortTag() == "!!null" {
-		b.warn(limit.At, "no requests_per_unit, so the limit is 0 and denies every request")
+		b.warnf(limit.At, "no requests_per_unit, so the limit is 0 and denies every request")
 		return 0
 	}
 	var text string
 	_ = limit.Requests.Load(&text) // a list or a mapping leaves the text empty
 	count, err := strconv.ParseInt(strings.ReplaceAll(text, "_", ""), 0, 64)
 	if err != nil || count < 0 || count > math.MaxUint32 {
-		b.fault(positionOf(&limit.Requests), "requests_per_unit must be a whole number up to 4294967295")
+		b.errorf(positionOf(&limit.Requests), "requests_per_unit must be a whole number up to 4294967295")
 		return 0
 	}
 	return count
 }
 
-// replaces returns the names of the limits that a limit replaces.
-func (b *builder) replaces(limit *rateLimit) (names []string) {
+// replacedNames returns the names of the limits that a limit replaces.
+func (b *builder) replacedNames(limit *rateLimit) (names []string) {
 	for _, r := range limit.Replaces {
 		if r == nil {
-			r = &replaced{At: limit.At}
+			r = &replacedLimit{At: limit.At}
 		}
-		b.otherFields(r.Other)
+		b.checkUnknownFields(r.Other)
 		switch r.Name {
 		case "":
-			b.fault(r.At, "missing name in replaces; use the name of another rate_limit")
+			b.errorf(r.At, "missing name in replaces; use the name of another rate_limit")
 		case limit.Name:
-			b.fault(r.At, "a limit can't replace itself; use the name of another limit")
+			b.errorf(r.At, "a limit can't replace itself; use the name of another limit")
 		default:
 			names = append(names, r.Name)
 		}
@@ -194,7 +194,7 @@ func (b *builder) metadata(d *descriptor) *structpb.Struct {
 	}
 	s, err := structpb.NewStruct(d.Metadata)
 	if err != nil {
-		b.fault(d.At, "metadata: %s", strings.ReplaceAll(err.Error(), "\u00a0", " "))
+		b.errorf(d.At, "metadata: %s", strings.ReplaceAll(err.Error(), "\u00a0", " "))
 	}
 	return s
 }

@@ -13,36 +13,36 @@ import (
 )
 
 // maxDiagnostics is the maximum number of errors that are kept, and likewise of warnings.
-const maxFaults = 100
+const maxDiagnostics = 100
 
 // diagnostics collects the errors and warnings found in configuration files.
-type report struct {
+type diagnostics struct {
 	file     string // name of the file being read
-	faults   []error
+	errs     []error
 	warnings []error
-	more     int // number of errors beyond maxDiagnostics
+	omitted  int // number of errors beyond maxDiagnostics
 }
 
-func (r *report) fault(at position, format string, args ...any) {
-	if len(r.faults) < maxFaults {
-		r.faults = append(r.faults, r.describe(at, format, args...))
+func (d *diagnostics) errorf(at position, format string, args ...any) {
+	if len(d.errs) < maxDiagnostics {
+		d.errs = append(d.errs, d.newError(at, format, args...))
 	} else {
-		r.more++
+		d.omitted++
 	}
 }
 
-func (r *report) warn(at position, format string, args ...any) {
-	if len(r.warnings) < maxFaults {
-		r.warnings = append(r.warnings, r.describe(at, format, args...))
+func (d *diagnostics) warnf(at position, format string, args ...any) {
+	if len(d.warnings) < maxDiagnostics {
+		d.warnings = append(d.warnings, d.newError(at, format, args...))
 	}
 }
 
-func (r *report) describe(at position, format string, args ...any) *rules.Error {
-	return &rules.Error{File: r.file, Line: at.line, Column: at.column, Problem: fmt.Sprintf(format, args...)}
+func (d *diagnostics) newError(at position, format string, args ...any) *rules.Error {
+	return &rules.Error{File: d.file, Line: at.line, Column: at.column, Problem: fmt.Sprintf(format, args...)}
 }
 
 // addYAMLError records each problem in an error from the YAML library.
-func (r *report) yamlError(kind string, err error) {
+func (d *diagnostics) addYAMLError(kind string, err error) {
 	causes := []*yaml.LoadError{{Message: err.Error()}}
 	if several, ok := errors.AsType[*yaml.LoadErrors](err); ok {
 		causes = several.Errors
@@ -50,26 +50,26 @@ func (r *report) yamlError(kind string, err error) {
 		causes[0] = one
 	}
 	for _, e := range causes {
-		r.fault(position{e.Mark.Line, e.Mark.Column}, "%s: %.200s", kind, e.Message)
+		d.errorf(position{e.Mark.Line, e.Mark.Column}, "%s: %.200s", kind, e.Message)
 	}
 }
 
 // checkUnknownFields records a warning for each field that belongs at another level, and an error
 // for each field that is valid nowhere.
-func (r *report) otherFields(fields map[string]yaml.Node) {
+func (d *diagnostics) checkUnknownFields(fields map[string]yaml.Node) {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		at := position{line: fields[name].Line}
 		if slices.Contains(fieldNames[:], name) {
-			r.warn(at, "%q has no effect at this level", name)
+			d.warnf(at, "%q has no effect at this level", name)
 		} else {
-			r.fault(at, "unknown field %.50q; the fields are %s", name, strings.Join(fieldNames[:], ", "))
+			d.errorf(at, "unknown field %.50q; the fields are %s", name, strings.Join(fieldNames[:], ", "))
 		}
 	}
 }
 
-func (r *report) err() error {
-	if r.more > 0 {
-		return errors.Join(append(r.faults, fmt.Errorf("and %d more", r.more))...)
+func (d *diagnostics) err() error {
+	if d.omitted > 0 {
+		return errors.Join(append(d.errs, fmt.Errorf("and %d more", d.omitted))...)
 	}
-	return errors.Join(r.faults...)
+	return errors.Join(d.errs...)
 }

@@ -26,24 +26,24 @@ type (
 		Value          string               `yaml:"value"`
 		RateLimit      *rateLimit           `yaml:"rate_limit"`
 		Descriptors    []*descriptor        `yaml:"descriptors"`
-		ShadowMode     flag                 `yaml:"shadow_mode"`
-		QuotaMode      flag                 `yaml:"quota_mode"`
-		ShareThreshold flag                 `yaml:"share_threshold"`
-		DetailedMetric flag                 `yaml:"detailed_metric"` // no effect
-		ValueToMetric  flag                 `yaml:"value_to_metric"` // no effect
+		ShadowMode     yamlBool             `yaml:"shadow_mode"`
+		QuotaMode      yamlBool             `yaml:"quota_mode"`
+		ShareThreshold yamlBool             `yaml:"share_threshold"`
+		DetailedMetric yamlBool             `yaml:"detailed_metric"` // no effect
+		ValueToMetric  yamlBool             `yaml:"value_to_metric"` // no effect
 		Metadata       map[string]any       `yaml:"metadata"`
 		Other          map[string]yaml.Node `yaml:",inline"`
 	}
 	rateLimit struct {
 		At        position             `yaml:",inline"`
 		Name      string               `yaml:"name"`
-		Replaces  []*replaced          `yaml:"replaces"`
+		Replaces  []*replacedLimit     `yaml:"replaces"`
 		Unit      string               `yaml:"unit"`
 		Requests  yaml.Node            `yaml:"requests_per_unit"` // may be anything if Unlimited is set
-		Unlimited flag                 `yaml:"unlimited"`
+		Unlimited yamlBool             `yaml:"unlimited"`
 		Other     map[string]yaml.Node `yaml:",inline"`
 	}
-	replaced struct {
+	replacedLimit struct {
 		At    position             `yaml:",inline"`
 		Name  string               `yaml:"name"`
 		Other map[string]yaml.Node `yaml:",inline"`
@@ -68,9 +68,9 @@ func (p *position) UnmarshalYAML(n *yaml.Node) error {
 }
 
 // yamlBool is a YAML 1.1 boolean, such as true, yes or on, with or without quotes.
-type flag bool
+type yamlBool bool
 
-func (f *flag) UnmarshalText(text []byte) error {
+func (f *yamlBool) UnmarshalText(text []byte) error {
 	switch strings.ToLower(string(text)) {
 	case "true", "yes", "y", "on":
 		*f = true
@@ -84,26 +84,26 @@ func (f *flag) UnmarshalText(text []byte) error {
 
 // decode returns the first document of a file. ok is false if the file is not valid YAML or has a
 // value of the wrong type.
-func (r *report) decode(data []byte) (f file, ok bool) {
+func (d *diagnostics) decode(data []byte) (f file, ok bool) {
 	var first, second yaml.Node
 	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false))
 	if err == nil {
 		err = loader.Load(&first)
 	}
 	if errors.Is(err, io.EOF) {
-		r.fault(position{1, 1}, "the file is empty; add domain: and descriptors:")
+		d.errorf(position{1, 1}, "the file is empty; add domain: and descriptors:")
 		return f, false
 	}
 	if err != nil {
-		r.yamlError("invalid YAML", err)
+		d.addYAMLError("invalid YAML", err)
 		return f, false
 	}
 	if err := loader.Load(&second); !errors.Is(err, io.EOF) && !isBlankDocument(&second) {
-		r.warn(positionOf(&second), "only the first document is read; write each domain in a separate file")
+		d.warnf(positionOf(&second), "only the first document is read; write each domain in a separate file")
 	}
-	r.normalize(&first)
+	d.normalize(&first)
 	if err := first.Load(&f, yaml.WithUniqueKeys(false)); err != nil {
-		r.yamlError("invalid value", err)
+		d.addYAMLError("invalid value", err)
 		return f, false
 	}
 	return f, true
@@ -116,21 +116,21 @@ func isBlankDocument(n *yaml.Node) bool {
 // normalize rewrites n so that our YAML library decodes it like the older library in
 // envoyproxy/ratelimit. The last of several duplicate fields wins, even if it comes from the merge
 // key <<. Field names and dates are decoded as strings.
-func (r *report) normalize(n *yaml.Node) {
+func (d *diagnostics) normalize(n *yaml.Node) {
 	for _, child := range n.Content {
-		r.normalize(child)
+		d.normalize(child)
 	}
 	if n.Tag == "!!timestamp" {
 		n.Tag = "!!str"
 	}
 	if n.Kind == yaml.MappingNode {
-		n.Content = r.laterFieldsWin(n.Content)
+		n.Content = d.resolveDuplicates(n.Content)
 	}
 }
 
 // resolveDuplicates rewrites a mapping so that later fields override earlier ones. content and
 // result hold alternating keys and values.
-func (r *report) laterFieldsWin(content []*yaml.Node) (result []*yaml.Node) {
+func (d *diagnostics) resolveDuplicates(content []*yaml.Node) (result []*yaml.Node) {
 	keys := map[string]*yaml.Node{}
 	for field := range slices.Chunk(content, 2) {
 		key, value := field[0], field[1]
@@ -141,7 +141,7 @@ func (r *report) laterFieldsWin(content []*yaml.Node) (result []*yaml.Node) {
 			continue
 		}
 		if earlier := keys[key.Value]; earlier != nil {
-			r.warn(positionOf(key), "duplicate %.50q replaces the one on line %d", key.Value, earlier.Line)
+			d.warnf(positionOf(key), "duplicate %.50q replaces the one on line %d", key.Value, earlier.Line)
 			if i := slices.Index(result, earlier); i >= 0 {
 				result = slices.Delete(result, i, i+2)
 			}

@@ -19,7 +19,7 @@ const deadlineMargin = 2 * time.Millisecond
 // part never hides the denial of another, because Envoy lets a request pass after an error. The
 // error is a gRPC status.
 func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
-	if !s.pending.take(len(parts)) {
+	if !s.pending.tryAcquire(len(parts)) {
 		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -27,7 +27,7 @@ func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err e
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-deadlineMargin))
 		defer cancel()
 	}
-	finish := func() { s.pending.giveBack(len(parts)) }
+	finish := func() { s.pending.release(len(parts)) }
 	if followsReference(parts) {
 		s.decideAsReference(ctx, parts, finish)
 	} else {
@@ -52,10 +52,10 @@ func isOver(parts []part) bool {
 		switch {
 		case p.Quota && p.Rule != nil:
 			quotas++
-			if p.over() {
+			if p.isOverLimit() {
 				quotasOver++
 			}
-		case p.over():
+		case p.isOverLimit():
 			return true
 		}
 	}
@@ -65,8 +65,8 @@ func isOver(parts []part) bool {
 // maxParallel bounds the goroutines for one request.
 const maxParallel = 256
 
-// forEach calls f for 0 to n-1 in parallel.
-func forEach(n int, f func(i int)) {
+// forEachParallel calls f for 0 to n-1 in parallel.
+func forEachParallel(n int, f func(i int)) {
 	var wg sync.WaitGroup
 	work := func(first int) {
 		for i := first; i < n; i += maxParallel {

@@ -98,7 +98,7 @@ type Match struct {
 	// descriptor is not over its limit.
 	Metadata *structpb.Struct
 
-	isOfConfig bool // the descriptor is decided as in envoyproxy/ratelimit
+	fromConfig bool // the descriptor is decided as in envoyproxy/ratelimit
 	lacksPlan  bool // the descriptor names a plan that Rule doesn't have
 }
 
@@ -130,14 +130,14 @@ type Options struct {
 // Service implements the protocol. A Service is safe for concurrent use.
 type Service struct {
 	rls.UnimplementedRateLimitServiceServer
-	limiter bucket.Limiter
-	options Options
-	source  atomic.Pointer[Source]
-	pending budget // bounds the descriptors in progress
-	shared  *middleware.Service
+	limiter    bucket.Limiter
+	options    Options
+	source     atomic.Pointer[Source]
+	pending    budget // bounds the descriptors in progress
+	middleware *middleware.Service
 
 	unknownDomain, unknownDescriptor atomic.Int64
-	reported                         atomic.Pointer[ruleIndex] // the last index whose problems were logged
+	loggedIndex                      atomic.Pointer[ruleIndex] // the last index whose problems were logged
 }
 
 // New returns a Service. The error lists all missing or invalid arguments. Rules that Envoy can't
@@ -150,16 +150,16 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 	if source == nil {
 		errs = append(errs, errors.New("source is nil; use Rules or a Config"))
 	}
-	if _, err := bucket.NewRule("override", []bucket.Limit{window(1, units[0].per)}, options.Override...); err != nil {
+	if _, err := bucket.NewRule("override", []bucket.Limit{alignedWindow(1, units[0].per)}, options.Override...); err != nil {
 		errs = append(errs, fmt.Errorf("invalid Override: %w", err))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	}
-	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPending}, shared: middleware.NewService("envoyrls", limiter)}
-	s.shared.SetLog(options.Log)
+	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPending}, middleware: middleware.NewService("envoyrls", limiter)}
+	s.middleware.SetLog(options.Log)
 	s.Use(source)
-	s.reportRules(context.Background(), source)
+	s.logRuleProblems(context.Background(), source)
 	return s, nil
 }
 
@@ -169,7 +169,7 @@ func (s *Service) Use(source Source) { s.source.Store(&source) }
 
 // ShouldRateLimit implements the protocol.
 func (s *Service) ShouldRateLimit(ctx context.Context, request *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
-	parts, err := s.parts(ctx, request)
+	parts, err := s.resolveParts(ctx, request)
 	if err != nil {
 		return nil, err
 	}

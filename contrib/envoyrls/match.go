@@ -12,10 +12,10 @@ import (
 
 // A tree holds the rules of one domain. Each level matches one entry of a descriptor.
 type tree struct {
-	exact map[pair]*tree   // children that match a key and a value
-	wild  []wildcard       // children that match a pattern, in file order
-	alone map[string]*tree // children that match a key with any value
-	leaf  Match            // result for descriptors that end at this level; Key is unset
+	exact     map[pair]*tree   // children that match a key and a value
+	wildcards []wildcard       // children that match a pattern, in file order
+	anyValue  map[string]*tree // children that match a key with any value
+	leaf      Match            // result for descriptors that end at this level; Key is unset
 	// strict selects envoyproxy/ratelimit's matching: values aren't normalized, and only the first
 	// matching child is searched.
 	strict bool
@@ -51,7 +51,7 @@ func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok
 	} else if w.key != e.GetKey() {
 		return nil, false
 	}
-	if !matches(w.parts, text) {
+	if !matchesPattern(w.parts, text) {
 		return nil, false
 	}
 	if w.shared {
@@ -73,12 +73,12 @@ func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []
 				return
 			}
 		}
-		for _, w := range t.wild {
+		for _, w := range t.wildcards {
 			if free, ok := w.match(e); ok && !yield(w.child, free) {
 				return
 			}
 		}
-		if child := t.alone[e.GetKey()]; child != nil {
+		if child := t.anyValue[e.GetKey()]; child != nil {
 			yield(child, []string{value})
 		}
 	}
@@ -122,7 +122,7 @@ func search(domains map[string]*tree, domain string, entries []*common.RateLimit
 }
 
 // matchesPattern reports whether value consists of the parts, in order, with any text between them.
-func matches(parts []string, value string) bool {
+func matchesPattern(parts []string, value string) bool {
 	first, last := parts[0], parts[len(parts)-1]
 	rest, ok := strings.CutPrefix(value, first)
 	if !ok {
@@ -156,9 +156,9 @@ func joinKey(values []string) string {
 }
 
 // escaper percent-encodes the separators used in rule names.
-var escapes = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
+var escaper = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
 
-func escape(s string) string { return escapes.Replace(s) }
+func escape(s string) string { return escaper.Replace(s) }
 
 // ruleName converts name to a valid rule name without a plan. If the name is too long, its end is
 // replaced by a digest.

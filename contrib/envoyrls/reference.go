@@ -10,17 +10,17 @@ import (
 // followsReference reports whether a request is decided as in the reference implementation,
 // envoyproxy/ratelimit.
 func followsReference(parts []part) bool {
-	return slices.ContainsFunc(parts, func(p part) bool { return p.isOfConfig || p.Quota })
+	return slices.ContainsFunc(parts, func(p part) bool { return p.fromConfig || p.Quota })
 }
 
 // decideAsReference decides and charges each part independently, as envoyproxy/ratelimit does.
 // finish is called when all work has ended.
 func (s *Service) decideAsReference(ctx context.Context, parts []part, finish func()) {
-	forEach(len(parts), func(i int) {
+	forEachParallel(len(parts), func(i int) {
 		p := &parts[i]
 		p.decision, p.err = s.decide(ctx, p)
 	})
-	s.correct(ctx, parts, isOver(parts), finish)
+	s.applyCorrections(ctx, parts, isOver(parts), finish)
 }
 
 func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) {
@@ -33,7 +33,7 @@ func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) 
 		return d, err
 	case p.tokens == 0: // check that a token is left, without charging it
 		d, err := s.limiter.Peek(ctx, p.Rule, p.Key, 1)
-		keepToken(&d)
+		restorePeekedToken(&d)
 		return d, err
 	}
 	return s.limiter.Take(ctx, p.Rule, p.Key, p.tokens)
@@ -42,10 +42,10 @@ func (s *Service) decide(ctx context.Context, p *part) (bucket.Decision, error) 
 // applyCorrections performs the charges and refunds that depend on the decisions. The response
 // doesn't need their results, so if ctx ends first, they continue in the background, bounded by the
 // Limiter's timeouts. finish is called once they complete.
-func (s *Service) correct(ctx context.Context, parts []part, over bool, finish func()) {
+func (s *Service) applyCorrections(ctx context.Context, parts []part, over bool, finish func()) {
 	var corrections []func(context.Context)
 	for i := range parts {
-		if f := s.correction(&parts[i], over); f != nil {
+		if f := s.prepareCorrection(&parts[i], over); f != nil {
 			corrections = append(corrections, f)
 		}
 	}
@@ -57,7 +57,7 @@ func (s *Service) correct(ctx context.Context, parts []part, over bool, finish f
 	go func() {
 		defer close(done)
 		defer finish()
-		forEach(len(corrections), func(i int) { corrections[i](context.WithoutCancel(ctx)) })
+		forEachParallel(len(corrections), func(i int) { corrections[i](context.WithoutCancel(ctx)) })
 	}()
 	select {
 	case <-done:
@@ -68,7 +68,7 @@ func (s *Service) correct(ctx context.Context, parts []part, over bool, finish f
 // prepareCorrection returns the follow-up charge or refund for p, or nil, and sets p's Remaining to
 // the expected result. Corrections ignore their errors, which no caller could act on; the node
 // counts lost refunds.
-func (s *Service) correction(p *part, requestIsOver bool) func(context.Context) {
+func (s *Service) prepareCorrection(p *part, requestIsOver bool) func(context.Context) {
 	if !p.isDecided() {
 		return nil
 	}

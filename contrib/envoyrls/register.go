@@ -79,10 +79,10 @@ func decodeRequest(b []byte) (*rls.RateLimitRequest, error) {
 }
 
 // decodeDescriptor decodes a descriptor, and fails if it has more than entriesLeft entries.
-func decodeDescriptor(b []byte, room int) (*common.RateLimitDescriptor, error) {
+func decodeDescriptor(b []byte, entriesLeft int) (*common.RateLimitDescriptor, error) {
 	d := &common.RateLimitDescriptor{}
 	rest, err := eachField(b, fieldEntries, func(content []byte) error {
-		if len(d.Entries) == room {
+		if len(d.Entries) == entriesLeft {
 			return fmt.Errorf("too many entries; send at most %d in all descriptors together", maxEntries)
 		}
 		key, keyErr := stringField(content, fieldKey)

@@ -34,12 +34,12 @@ func (p *part) isDecided() bool { return p.Rule != nil && p.err == nil }
 // writes no headers for it.
 func (p *part) isShown() bool { return p.isDecided() && !p.isHidden && !p.decision.BySlack }
 
-// over reports whether the descriptor is over its limit.
-func (p *part) over() bool { return p.isDecided() && !p.decision.Allowed }
+// isOverLimit reports whether the descriptor is over its limit.
+func (p *part) isOverLimit() bool { return p.isDecided() && !p.decision.Allowed }
 
 // resolveParts returns the rule, key and cost for each descriptor of a request. A descriptor's
 // content never causes an error, because it may come from a client's headers.
-func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]part, error) {
+func (s *Service) resolveParts(ctx context.Context, request *rls.RateLimitRequest) ([]part, error) {
 	if request.GetDomain() == "" {
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no domain; set the domain in the configuration of the filter")
 	}
@@ -47,13 +47,13 @@ func (s *Service) parts(ctx context.Context, request *rls.RateLimitRequest) ([]p
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no descriptors; send at least one")
 	}
 	source := *s.source.Load()
-	s.reportRules(ctx, source)
+	s.logRuleProblems(ctx, source)
 	parts := make([]part, len(request.Descriptors))
 	for i, d := range request.Descriptors {
 		tokens := cost(request, d)
 		parts[i] = part{Match: s.match(ctx, source, request.Domain, d), tokens: tokens, timing: s.timing(ctx, d, tokens)}
 	}
-	replace(parts)
+	dropReplaced(parts)
 	return parts, nil
 }
 
@@ -92,7 +92,7 @@ func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescr
 		if e.GetValue() == inAdvance {
 			return true
 		}
-		s.shared.WarnOnce(ctx, "the entry "+costKey+" has an unknown value and is ignored; use "+inAdvance, "")
+		s.middleware.WarnOnce(ctx, "the entry "+costKey+" has an unknown value and is ignored; use "+inAdvance, "")
 	}
 	return false
 }
@@ -102,28 +102,28 @@ func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescr
 func (s *Service) match(ctx context.Context, source Source, domain string, d *common.RateLimitDescriptor) Match {
 	m, known := source.Find(domain, d.GetEntries())
 	if !known {
-		s.reportDomain(ctx, domain)
+		s.recordUnknownDomain(ctx, domain)
 		return m
 	}
 	entries := d.GetEntries()
-	if !m.isOfConfig {
+	if !m.fromConfig {
 		entries = withoutMarkers(entries)
 	}
-	if rule := s.ownRule(domain, entries, d.GetLimit(), m); rule != nil {
-		return Match{Rule: rule, Key: keyOfAll(entries, m.isOfConfig), isOfConfig: m.isOfConfig}
+	if rule := s.inlineRule(domain, entries, d.GetLimit(), m); rule != nil {
+		return Match{Rule: rule, Key: keyOfEntries(entries, m.fromConfig), fromConfig: m.fromConfig}
 	}
 	if m.Rule == nil && !m.Unlimited {
-		s.reportDescriptor(ctx, domain, d)
+		s.recordUnmatched(ctx, domain, d)
 	}
 	if m.lacksPlan {
-		s.shared.WarnOnce(ctx, "a descriptor has an unknown plan, so the rule itself applies; add the plan", m.Rule.Name())
+		s.middleware.WarnOnce(ctx, "a descriptor has an unknown plan, so the rule itself applies; add the plan", m.Rule.Name())
 	}
 	return m
 }
 
 // inlineRule builds a rule from the limit that a descriptor carries, to replace the match m. It
 // returns nil if that limit is missing or invalid.
-func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride, m Match) *bucket.Rule {
+func (s *Service) inlineRule(domain string, entries []*common.RateLimitDescriptor_Entry, own *common.RateLimitDescriptor_RateLimitOverride, m Match) *bucket.Rule {
 	if own == nil {
 		return nil
 	}
@@ -132,18 +132,18 @@ func (s *Service) ownRule(domain string, entries []*common.RateLimitDescriptor_E
 		return nil
 	}
 	// The unit is a part of the name, so limits with different units have different buckets.
-	name := ruleName(nameOfKeys(domain, entries) + "#" + strings.ToLower(u.name))
-	rule, _ := bucket.NewRule(name, []bucket.Limit{window(int64(own.RequestsPerUnit), u.per)}, s.optionsInPlaceOf(m)...) // New validated the options
+	name := ruleName(ruleNameForKeys(domain, entries) + "#" + strings.ToLower(u.name))
+	rule, _ := bucket.NewRule(name, []bucket.Limit{alignedWindow(int64(own.RequestsPerUnit), u.per)}, s.inlineRuleOptions(m)...) // New validated the options
 	return rule
 }
 
 // inlineRuleOptions returns the options for a descriptor's own limit, which replaces m. If m's rule
 // comes from a rules file and is in shadow mode or off, the limit inherits that mode.
-func (s *Service) optionsInPlaceOf(m Match) []bucket.RuleOption {
-	if m.Rule == nil || m.isOfConfig {
+func (s *Service) inlineRuleOptions(m Match) []bucket.RuleOption {
+	if m.Rule == nil || m.fromConfig {
 		return s.options.Override
 	}
-	mode := s.shared.InForce(m.Rule, m.Key).Mode()
+	mode := s.middleware.InForce(m.Rule, m.Key).Mode()
 	if mode == bucket.Enforce {
 		return s.options.Override
 	}
@@ -151,11 +151,11 @@ func (s *Service) optionsInPlaceOf(m Match) []bucket.RuleOption {
 }
 
 // keyOfEntries builds a limiter key from all values of a descriptor.
-func keyOfAll(entries []*common.RateLimitDescriptor_Entry, asTheyAre bool) string {
+func keyOfEntries(entries []*common.RateLimitDescriptor_Entry, verbatim bool) string {
 	values := make([]string, len(entries))
 	for i, e := range entries {
 		values[i] = e.GetValue()
-		if !asTheyAre {
+		if !verbatim {
 			values[i] = keyOfValue(canonical(e.GetKey(), e.GetValue()))
 		}
 	}
@@ -163,14 +163,14 @@ func keyOfAll(entries []*common.RateLimitDescriptor_Entry, asTheyAre bool) strin
 }
 
 // dropReplaced clears each match whose name is listed in another match's Replaces.
-func replace(parts []part) {
+func dropReplaced(parts []part) {
 	var replaced []string
 	for i := range parts {
 		replaced = append(replaced, parts[i].Replaces...)
 	}
 	for i := range parts {
 		if p := &parts[i]; p.Name != "" && p.Rule != nil && slices.Contains(replaced, p.Name) {
-			p.Match = Match{isOfConfig: p.isOfConfig}
+			p.Match = Match{fromConfig: p.fromConfig}
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 		return s
 	case !p.isDecided():
 		return s
-	case p.over():
+	case p.isOverLimit():
 		s.Code = rls.RateLimitResponse_OVER_LIMIT
 	}
 	d := &p.decision
@@ -56,13 +56,13 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 		Unit:            unitCode(d.Limit.Per),
 	}
 	s.LimitRemaining = uint32(max(0, min(d.Remaining, math.MaxUint32)))
-	s.DurationUntilReset = durationpb.New(time.Duration(untilReset(d)) * time.Second)
+	s.DurationUntilReset = durationpb.New(time.Duration(secondsUntilReset(d)) * time.Second)
 	return s
 }
 
-// untilReset returns the seconds until the denied request can pass, or else until the bucket is
+// secondsUntilReset returns the seconds until the denied request can pass, or else until the bucket is
 // full. The result is rounded up, because Envoy ignores fractions of a second.
-func untilReset(d *bucket.Decision) int64 {
+func secondsUntilReset(d *bucket.Decision) int64 {
 	t := d.ResetAfter
 	switch {
 	case d.RetryAfter != 0 && d.RetryAfter != bucket.Never:
@@ -93,7 +93,7 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var best *part
 	for i := range parts {
 		p := &parts[i]
-		if !p.isShown() || p.over() != over {
+		if !p.isShown() || p.isOverLimit() != over {
 			continue
 		}
 		if best == nil || p.isStricterThan(best) {
@@ -128,7 +128,7 @@ func setRetryAfter(h http.Header, d *bucket.Decision) {
 
 // isStricterThan compares two parts that are both over their limits, or both within them.
 func (p *part) isStricterThan(other *part) bool {
-	if p.over() {
+	if p.isOverLimit() {
 		return p.decision.RetryAfter > other.decision.RetryAfter
 	}
 	return p.decision.Remaining < other.decision.Remaining
@@ -143,5 +143,5 @@ func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 func RateLimitHeaders(h http.Header, _ *bucket.Rule, d bucket.Decision) {
 	h.Set("RateLimit-Limit", strconv.FormatInt(d.Limit.Count, 10))
 	h.Set("RateLimit-Remaining", strconv.FormatInt(max(0, d.Remaining), 10))
-	h.Set("RateLimit-Reset", strconv.FormatInt(untilReset(&d), 10))
+	h.Set("RateLimit-Reset", strconv.FormatInt(secondsUntilReset(&d), 10))
 }

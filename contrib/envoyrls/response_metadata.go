@@ -14,7 +14,7 @@ import (
 func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 	descriptors := &structpb.ListValue{}
 	for _, d := range request.Descriptors {
-		descriptors.Values = append(descriptors.Values, structpb.NewStructValue(describe(d)))
+		descriptors.Values = append(descriptors.Values, structpb.NewStructValue(descriptorMetadata(d)))
 	}
 	fields := map[string]*structpb.Value{
 		"domain":      structpb.NewStringValue(request.Domain),
@@ -25,7 +25,7 @@ func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 	}
 	matches := &structpb.Struct{}
 	for i := range parts {
-		if p := &parts[i]; p.isDecided() && !p.over() {
+		if p := &parts[i]; p.isDecided() && !p.isOverLimit() {
 			merge(matches, p.Metadata)
 		}
 	}
@@ -36,7 +36,7 @@ func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 }
 
 // descriptorMetadata returns the dynamic metadata for one descriptor.
-func describe(d *common.RateLimitDescriptor) *structpb.Struct {
+func descriptorMetadata(d *common.RateLimitDescriptor) *structpb.Struct {
 	entries := &structpb.ListValue{}
 	for _, e := range d.GetEntries() {
 		entries.Values = append(entries.Values, structpb.NewStringValue(validText(e.GetKey()+"="+e.GetValue())))

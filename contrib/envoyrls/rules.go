@@ -150,11 +150,11 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 		problem = cmp.Or(problem, checkLevel(key, value, hasValue))
 		switch {
 		case !hasValue:
-			t = t.childAlone(key)
+			t = t.ensureAnyValueChild(key)
 		case problem != nil: // the canonical value could match more than was meant
-			t = t.child(key, value)
+			t = t.ensureChild(key, value)
 		default:
-			t = t.child(key, canonical(key, value))
+			t = t.ensureChild(key, canonical(key, value))
 		}
 	}
 	if t.leaf.Rule != nil {
@@ -165,7 +165,7 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 }
 
 // ensureChild returns the child for a key and a value, creating it if necessary.
-func (t *tree) child(key, value string) *tree {
+func (t *tree) ensureChild(key, value string) *tree {
 	p := pair{key, value}
 	if t.exact == nil {
 		t.exact = map[pair]*tree{}
@@ -177,12 +177,12 @@ func (t *tree) child(key, value string) *tree {
 }
 
 // ensureAnyValueChild returns the child for a key with any value, creating it if necessary.
-func (t *tree) childAlone(key string) *tree {
-	if t.alone == nil {
-		t.alone = map[string]*tree{}
+func (t *tree) ensureAnyValueChild(key string) *tree {
+	if t.anyValue == nil {
+		t.anyValue = map[string]*tree{}
 	}
-	if t.alone[key] == nil {
-		t.alone[key] = &tree{strict: t.strict}
+	if t.anyValue[key] == nil {
+		t.anyValue[key] = &tree{strict: t.strict}
 	}
-	return t.alone[key]
+	return t.anyValue[key]
 }

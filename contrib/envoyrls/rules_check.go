@@ -58,14 +58,14 @@ func checkLevel(key, value string, hasValue bool) error {
 		return neverMatches("the value of %q is empty; write a slash in a value as %%2F, as in path=%%2Flogin", key)
 	case isPath(key, value) && strings.ContainsAny(value, "?#"):
 		return neverMatches("paths are compared without their queries; remove the query")
-	case key == "remote_address" && !isClient(value):
+	case key == "remote_address" && !isClientAddress(value):
 		return neverMatches("%q is not an IP address; for a network, write an exception", value)
 	}
 	return nil
 }
 
 // isClientAddress reports whether value is an IP address, or a limiter key derived from one.
-func isClient(value string) bool {
+func isClientAddress(value string) bool {
 	_, ok := clientaddr.Default().KeyOfText(value)
 	return ok
 }

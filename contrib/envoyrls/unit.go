@@ -52,8 +52,8 @@ func unitCode(per time.Duration) rls.RateLimitResponse_RateLimit_Unit {
 	return rls.RateLimitResponse_RateLimit_UNKNOWN
 }
 
-// window returns a limit as in envoyproxy/ratelimit: a fixed window that begins at a multiple of
+// alignedWindow returns a limit as in envoyproxy/ratelimit: a fixed window that begins at a multiple of
 // its length since the Unix epoch.
-func window(count int64, per time.Duration) bucket.Limit {
+func alignedWindow(count int64, per time.Duration) bucket.Limit {
 	return bucket.Limit{Algorithm: bucket.FixedWindow, Aligned: true, Count: count, Per: per}
 }

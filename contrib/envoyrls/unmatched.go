@@ -20,22 +20,22 @@ func (s *Service) Unmatched() Unmatched {
 	return Unmatched{Domain: s.unknownDomain.Load(), Descriptor: s.unknownDescriptor.Load()}
 }
 
-// reportDomain counts a descriptor of an unknown domain, and warns once for the domain.
-func (s *Service) reportDomain(ctx context.Context, domain string) {
+// recordUnknownDomain counts a descriptor of an unknown domain, and warns once for the domain.
+func (s *Service) recordUnknownDomain(ctx context.Context, domain string) {
 	s.unknownDomain.Add(1)
-	s.shared.WarnOnce(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
+	s.middleware.WarnOnce(ctx, "no rule has the domain of a request, so nothing is limited; check the domain in Envoy's filter", bounded.Text(escape(domain)+"/..."))
 }
 
 // recordUnmatched counts a descriptor that matches no rule, and warns once for each list of keys.
 // It doesn't log the values, which clients control and which may be credentials.
-func (s *Service) reportDescriptor(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
+func (s *Service) recordUnmatched(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
 	entries := withoutMarkers(d.GetEntries())
-	s.shared.WarnOnce(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(nameOfKeys(domain, entries)))
+	s.middleware.WarnOnce(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(ruleNameForKeys(domain, entries)))
 }
 
 // ruleNameForKeys returns the name of the rule that would match the entries' keys with any values.
-func nameOfKeys(domain string, entries []*common.RateLimitDescriptor_Entry) string {
+func ruleNameForKeys(domain string, entries []*common.RateLimitDescriptor_Entry) string {
 	path := []string{escape(domain)}
 	for _, e := range entries {
 		path = append(path, escape(e.GetKey()))
@@ -43,18 +43,18 @@ func nameOfKeys(domain string, entries []*common.RateLimitDescriptor_Entry) stri
 	return strings.Join(path, "/")
 }
 
-// reportRules warns of the problems in a rules file, once after each change.
-func (s *Service) reportRules(ctx context.Context, source Source) {
+// logRuleProblems warns of the problems in a rules file, once after each change.
+func (s *Service) logRuleProblems(ctx context.Context, source Source) {
 	file, ok := source.(*ruleSource)
 	if !ok {
 		return
 	}
 	index := file.current()
-	if s.reported.Load() == index {
+	if s.loggedIndex.Load() == index {
 		return
 	}
-	s.reported.Store(index)
+	s.loggedIndex.Store(index)
 	for name, problem := range index.problems {
-		s.shared.WarnOnce(ctx, "a rule doesn't work as it is written", name, "problem", problem)
+		s.middleware.WarnOnce(ctx, "a rule doesn't work as it is written", name, "problem", problem)
 	}
 }

@@ -33,7 +33,7 @@ func checkAccess(o Options) (errs []error) {
 func (a *api) guard(f func(http.ResponseWriter, *http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
-		err := a.admit(w, r)
+		err := a.authorize(w, r)
 		if err == nil {
 			err = f(w, r)
 		}
@@ -43,12 +43,12 @@ func (a *api) guard(f func(http.ResponseWriter, *http.Request) error) http.Handl
 	})
 }
 
-// admit returns an error if the sender of a request may not call the API.
-func (a *api) admit(w http.ResponseWriter, r *http.Request) error {
+// authorize returns an error if the sender of a request may not call the API.
+func (a *api) authorize(w http.ResponseWriter, r *http.Request) error {
 	if a.options.NoToken {
 		err := a.refuseWebPages(r)
 		if err != nil {
-			a.refusals.WarnContext(r.Context(), "the HTTP API rejected a request that a web page could have sent", "address", r.RemoteAddr, "error", err)
+			a.rejectionLog.WarnContext(r.Context(), "the HTTP API rejected a request that a web page could have sent", "address", r.RemoteAddr, "error", err)
 		}
 		return err
 	}
@@ -57,7 +57,7 @@ func (a *api) admit(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	if token != "" {
-		a.refusals.WarnContext(r.Context(), "the HTTP API rejected a token", "address", r.RemoteAddr)
+		a.rejectionLog.WarnContext(r.Context(), "the HTTP API rejected a token", "address", r.RemoteAddr)
 	}
 	w.Header().Set("WWW-Authenticate", `Bearer realm="Shoal"`)
 	return &problem{http.StatusUnauthorized, TokenHeader, "the token is missing or wrong"}

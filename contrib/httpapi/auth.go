@@ -27,7 +27,7 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 	key, err := a.authKey(r, header)
 	switch {
 	case err == nil:
-		err = a.pass(w, r, rule, key)
+		err = a.chargeAndWait(w, r, rule, key)
 	case errors.Is(err, httpmw.ErrExempt):
 		err = nil
 	default:
@@ -41,7 +41,7 @@ func (a *api) auth(w http.ResponseWriter, r *http.Request) error {
 
 // chargeAndWait charges one token for a proxy's request, and waits for the request's turn if it is
 // queued. It returns an error if the request must not pass.
-func (a *api) pass(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
+func (a *api) chargeAndWait(w http.ResponseWriter, r *http.Request, rule *bucket.Rule, key string) error {
 	req, denial, err := a.service.Admit(r.Context(), []middleware.RemoteCharge{{Rule: rule, Key: key, Tokens: 1}}, middleware.WaitHere)
 	if err != nil {
 		return err
@@ -75,9 +75,9 @@ func (a *api) clientKey(r *http.Request) (string, error) {
 		return keyOf(r, a.options.Client, "client")
 	}
 	if r.Header.Get("X-Forwarded-For") == "" { // all clients would share the bucket of the proxy's address
-		return "", invalid("X-Forwarded-For", "missing; configure the proxy to set it to the client's address")
+		return "", badRequest("X-Forwarded-For", "missing; configure the proxy to set it to the client's address")
 	}
-	return keyOf(r, a.forwarded, "X-Forwarded-For")
+	return keyOf(r, a.forwardedForKey, "X-Forwarded-For")
 }
 
 // keyOf calls a key function. field identifies the key's source in errors.
@@ -87,9 +87,9 @@ func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 	case errors.Is(err, httpmw.ErrExempt):
 		return "", err
 	case err != nil, key == "": // hide err from the client, because it may quote a credential
-		return "", invalid(field, "missing, but the limit needs it")
+		return "", badRequest(field, "missing, but the limit needs it")
 	case len(key) > maxAuthKeySize:
-		return "", invalid(field, "%d bytes is too long; use at most %d", len(key), maxAuthKeySize)
+		return "", badRequest(field, "%d bytes is too long; use at most %d", len(key), maxAuthKeySize)
 	}
 	return key, nil
 }

@@ -99,11 +99,11 @@ func Rules(rules ...*bucket.Rule) func(name string) (*bucket.Rule, bool) {
 var openAPI string
 
 type api struct {
-	node      *cluster.Node
-	service   *middleware.Service
-	options   Options
-	forwarded httpmw.Key
-	refusals  *slog.Logger
+	node            *cluster.Node
+	service         *middleware.Service
+	options         Options
+	forwardedForKey httpmw.Key
+	rejectionLog    *slog.Logger
 }
 
 // New returns the handler, which is safe for concurrent use. The error names all invalid options.
@@ -112,10 +112,10 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 		return nil, fmt.Errorf("httpapi: %w", err)
 	}
 	o.Hosts = slices.Clone(o.Hosts)
-	a := &api{node: node, service: middleware.NewService("httpapi", node), options: o, forwarded: httpmw.TrustHops(max(1, o.Hops))}
+	a := &api{node: node, service: middleware.NewService("httpapi", node), options: o, forwardedForKey: httpmw.TrustHops(max(1, o.Hops))}
 	a.service.SetLog(o.Log)
-	a.refusals = bounded.Log(a.service.Log())
-	a.announceKeys()
+	a.rejectionLog = bounded.Log(a.service.Log())
+	a.registerKeySources()
 	mux := http.NewServeMux()
 	mux.Handle("/auth/{rule}", a.guard(a.auth))
 	mux.Handle("/auth/{rule}/header/{name}", a.guard(a.auth))
@@ -134,8 +134,8 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 // registerKeySources makes this API's key functions known to the admin page, so that an operator
 // can enter an IPv6 address or a bearer token. The page discovers key functions through httpmw
 // limits, so registerKeySources creates dummy limits that serve no requests.
-func (a *api) announceKeys() {
-	for _, key := range []httpmw.Key{a.forwarded, a.options.Client, httpmw.Header("Authorization")} {
+func (a *api) registerKeySources() {
+	for _, key := range []httpmw.Key{a.forwardedForKey, a.options.Client, httpmw.Header("Authorization")} {
 		if key != nil {
 			httpmw.New(a.node, key).RuleBy(func(*http.Request) *bucket.Rule { return nil })
 		}

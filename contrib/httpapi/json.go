@@ -74,11 +74,11 @@ func (a *api) adjust(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	rule, key, err := a.target(fields, "cost")
+	rule, key, err := a.parseTarget(fields, "cost")
 	if err != nil {
 		return err
 	}
-	cost, err := fields.integer("cost", -maxCost)
+	cost, err := fields.intField("cost", -maxCost)
 	if err != nil {
 		return err
 	}

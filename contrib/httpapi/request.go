@@ -31,7 +31,7 @@ func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []mid
 		return nil, false, err
 	}
 	if fields["charges"] == nil {
-		c, err := a.charge(fields)
+		c, err := a.parseCharge(fields)
 		return []middleware.RemoteCharge{c}, false, err
 	}
 	list, err := fields.charges()
@@ -39,7 +39,7 @@ func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []mid
 		return nil, true, err
 	}
 	for i, fields := range list {
-		c, err := a.charge(fields)
+		c, err := a.parseCharge(fields)
 		if p, ok := errors.AsType[*problem](err); ok {
 			p.field = fmt.Sprintf("charges[%d].%s", i, p.field)
 		}
@@ -51,11 +51,11 @@ func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []mid
 	return charges, true, nil
 }
 
-func (a *api) charge(fields object) (c middleware.RemoteCharge, err error) {
+func (a *api) parseCharge(fields object) (c middleware.RemoteCharge, err error) {
 	c.Tokens = 1
-	c.Rule, c.Key, err = a.target(fields, "cost")
+	c.Rule, c.Key, err = a.parseTarget(fields, "cost")
 	if err == nil && fields["cost"] != nil {
-		c.Tokens, err = fields.integer("cost", 0)
+		c.Tokens, err = fields.intField("cost", 0)
 	}
 	return c, err
 }
@@ -66,13 +66,13 @@ func (a *api) readTarget(w http.ResponseWriter, r *http.Request) (*bucket.Rule, 
 	if err != nil {
 		return nil, "", err
 	}
-	return a.target(fields)
+	return a.parseTarget(fields)
 }
 
 // parseTarget returns the rule and the key that a JSON object names. more lists any additional
 // fields that are allowed.
-func (a *api) target(fields object, more ...string) (rule *bucket.Rule, key string, err error) {
-	if err := fields.only(append([]string{"rule", "plan", "key", "address", "authorization"}, more...)...); err != nil {
+func (a *api) parseTarget(fields object, more ...string) (rule *bucket.Rule, key string, err error) {
+	if err := fields.checkFields(append([]string{"rule", "plan", "key", "address", "authorization"}, more...)...); err != nil {
 		return nil, "", err
 	}
 	name, err := fields.ruleName()
@@ -99,35 +99,35 @@ func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
 		return nil, &problem{http.StatusRequestEntityTooLarge, "body", fmt.Sprintf("send at most %d bytes", maxBodySize)}
 	}
 	if err != nil {
-		return nil, invalid("body", "%v", err)
+		return nil, badRequest("body", "%v", err)
 	}
 	if !utf8.Valid(body) { // package json would replace the bytes, and different keys would share a bucket
-		return nil, invalid("body", "not UTF-8; encode a binary key, for example in base64")
+		return nil, badRequest("body", "not UTF-8; encode a binary key, for example in base64")
 	}
 	var fields object
 	if err := json.Unmarshal(body, &fields); err != nil {
-		return nil, invalid("body", `expected one JSON object, such as {"rule": "api", "key": "alice"}`)
+		return nil, badRequest("body", `expected one JSON object, such as {"rule": "api", "key": "alice"}`)
 	}
 	return fields, nil
 }
 
 // stringField returns the value of a required, non-empty string field.
-func (o object) text(field string) (string, error) {
+func (o object) stringField(field string) (string, error) {
 	var s string
 	if err := json.Unmarshal(o[field], &s); err != nil || s == "" {
-		return "", invalid(field, "expected a non-empty string")
+		return "", badRequest(field, "expected a non-empty string")
 	}
 	if len(s) > maxKeySize {
-		return "", invalid(field, "%d bytes is too long; use at most %d", len(s), maxKeySize)
+		return "", badRequest(field, "%d bytes is too long; use at most %d", len(s), maxKeySize)
 	}
 	return s, nil
 }
 
 // checkFields returns an error if the object has a field that is not in allowed.
-func (o object) only(allowed ...string) error {
+func (o object) checkFields(allowed ...string) error {
 	for _, name := range slices.Sorted(maps.Keys(o)) {
 		if !slices.Contains(allowed, name) {
-			return invalid(fmt.Sprintf("%.50s", name), "unknown field; the fields are %s", strings.Join(allowed, ", "))
+			return badRequest(fmt.Sprintf("%.50s", name), "unknown field; the fields are %s", strings.Join(allowed, ", "))
 		}
 	}
 	return nil
@@ -135,22 +135,22 @@ func (o object) only(allowed ...string) error {
 
 // charges parses the "charges" field, which must be the object's only field.
 func (o object) charges() (list []object, err error) {
-	if err := o.only("charges"); err != nil {
+	if err := o.checkFields("charges"); err != nil {
 		return nil, err
 	}
 	if json.Unmarshal(o["charges"], &list) != nil || len(list) == 0 || len(list) > maxCharges {
-		return nil, invalid("charges", "expected a list of 1 to %d objects", maxCharges)
+		return nil, badRequest("charges", "expected a list of 1 to %d objects", maxCharges)
 	}
 	return list, nil
 }
 
 // ruleName returns the name of the rule with its plan, such as "api@gold".
 func (o object) ruleName() (string, error) {
-	name, err := o.text("rule")
+	name, err := o.stringField("rule")
 	if err != nil || o["plan"] == nil {
 		return name, err
 	}
-	plan, err := o.text("plan")
+	plan, err := o.stringField("plan")
 	return name + "@" + plan, err
 }
 
@@ -160,23 +160,23 @@ func (o object) key() (string, error) {
 	given := slices.DeleteFunc([]string{"key", "address", "authorization"}, func(field string) bool { return o[field] == nil })
 	switch {
 	case len(given) > 1:
-		return "", invalid(given[1], "set only one of key, address and authorization")
+		return "", badRequest(given[1], "set only one of key, address and authorization")
 	case o["address"] != nil:
 		return o.addressKey()
 	case o["authorization"] != nil:
 		return o.authorizationKey()
 	}
-	return o.text("key")
+	return o.stringField("key")
 }
 
 func (o object) addressKey() (string, error) {
-	text, err := o.text("address")
+	text, err := o.stringField("address")
 	if err != nil {
 		return "", err
 	}
 	key, ok := clientaddr.Default().KeyOfText(text)
 	if !ok {
-		return "", invalid("address", "expected an IP address, with or without a port")
+		return "", badRequest("address", "expected an IP address, with or without a port")
 	}
 	return key, nil
 }
@@ -188,20 +188,20 @@ func (o object) authorizationKey() (string, error) {
 	_ = json.Unmarshal(o["authorization"], &value) // a non-string leaves value empty
 	key := middleware.HeaderKey("Authorization", value)
 	if key == "" {
-		return "", invalid("authorization", "expected the value of the Authorization header, with valid base64 after Basic")
+		return "", badRequest("authorization", "expected the value of the Authorization header, with valid base64 after Basic")
 	}
 	return key, nil
 }
 
 // intField returns the value of a required integer field, which must be in [least, maxCost].
-func (o object) integer(field string, least int64) (int64, error) {
+func (o object) intField(field string, least int64) (int64, error) {
 	n := least - 1 // out of range, so that JSON null, which leaves n unchanged, is rejected
 	if json.Unmarshal(o[field], &n) != nil || n < least || n > maxCost {
-		return 0, invalid(field, "expected a whole number from %d to %d", least, maxCost)
+		return 0, badRequest(field, "expected a whole number from %d to %d", least, maxCost)
 	}
 	return n, nil
 }
 
-func invalid(field, format string, args ...any) error {
+func badRequest(field, format string, args ...any) error {
 	return &problem{http.StatusBadRequest, field, fmt.Sprintf(format, args...)}
 }

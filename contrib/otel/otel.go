@@ -47,9 +47,9 @@ func Register(provider metric.MeterProvider, node Source) (metric.Registration, 
 	r := instruments{meter: provider.Meter(scope)}
 	for _, m := range series.Table() {
 		if m.Kind == series.Histogram {
-			r.histogram(m)
+			r.addHistogram(m)
 		} else {
-			r.values(m)
+			r.addScalar(m)
 		}
 	}
 	if r.err != nil {
@@ -88,7 +88,7 @@ func (r *instruments) add(name, unit, help string, kind series.Kind) (i metric.F
 	return i
 }
 
-func (r *instruments) values(m series.Metric) {
+func (r *instruments) addScalar(m series.Metric) {
 	i := r.add(m.Name, m.Unit, m.Help, m.Kind)
 	r.observers = append(r.observers, func(o metric.Observer, now *series.Sample, replica attribute.KeyValue) {
 		m.Values(now, func(value float64, labels ...string) {
@@ -101,7 +101,7 @@ func (r *instruments) values(m series.Metric) {
 	})
 }
 
-func (r *instruments) histogram(m series.Metric) {
+func (r *instruments) addHistogram(m series.Metric) {
 	bucket := r.add(m.Name+".bucket", "{observation}", m.Help+" Number of values up to le.", series.Counter)
 	sum := r.add(m.Name+".sum", m.Unit, m.Help+" Sum of all values.", series.Counter)
 	count := r.add(m.Name+".count", "{observation}", m.Help+" Number of all values.", series.Counter)

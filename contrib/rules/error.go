@@ -55,12 +55,12 @@ func (p *parser) addError(n *yaml.Node, rule string, err error) {
 		causes = joined.Unwrap()
 	}
 	for _, cause := range causes {
-		p.add(&Error{Line: n.Line, Column: n.Column, Rule: rule, Problem: problem(cause), cause: cause})
+		p.add(&Error{Line: n.Line, Column: n.Column, Rule: rule, Problem: problemText(cause), cause: cause})
 	}
 }
 
 // problemText returns the message of an error from package bucket, without the rule's name.
-func problem(err error) string {
+func problemText(err error) string {
 	text := strings.TrimPrefix(err.Error(), "bucket: ")
 	if rest, ok := strings.CutPrefix(text, "rule "); ok {
 		if name, err := strconv.QuotedPrefix(rest); err == nil {
@@ -72,14 +72,14 @@ func problem(err error) string {
 
 func (p *parser) add(e *Error) {
 	e.File = p.file
-	p.count++
-	if p.count <= maxErrors {
+	p.errCount++
+	if p.errCount <= maxErrors {
 		p.errs = append(p.errs, e)
 	}
 }
 
 func (p *parser) err() error {
-	if more := p.count - maxErrors; more > 0 {
+	if more := p.errCount - maxErrors; more > 0 {
 		p.errs = append(p.errs, fmt.Errorf("%s: and %d more", p.file, more))
 	}
 	return errors.Join(p.errs...)

@@ -74,7 +74,7 @@ func Open(path string, options Options) (*File, error) {
 		return nil, err
 	}
 	f.state.Store(&state{set: set})
-	go f.run(watch{file: f, parsed: found.hash})
+	go f.run(watcher{file: f, parsedHash: found.hash})
 	return f, nil
 }
 
@@ -144,6 +144,6 @@ func readContent(path string) content {
 }
 
 // reloadError wraps err to say that the previous rules stay in force.
-func notInForce(err error) error {
+func reloadError(err error) error {
 	return fmt.Errorf("rules: the previous rules stay in force: %w", err)
 }

@@ -10,14 +10,14 @@ import (
 )
 
 // watcher is the state of the goroutine that polls the file.
-type watch struct {
-	file   *File
-	parsed [sha256.Size]byte // the hash of the last parsed content
-	last   [sha256.Size]byte // the hash of the content at the last poll
+type watcher struct {
+	file       *File
+	parsedHash [sha256.Size]byte // the hash of the last parsed content
+	polledHash [sha256.Size]byte // the hash of the content at the last poll
 }
 
 // run polls the file and serves Reload calls until Close.
-func (f *File) run(w watch) {
+func (f *File) run(w watcher) {
 	defer close(f.closed)
 	var checks <-chan time.Time
 	if f.options.Interval > 0 {
@@ -34,31 +34,31 @@ func (f *File) run(w watch) {
 			answer <- f.Err()
 		case <-checks:
 			found := readContent(f.path)
-			if found.hash == w.last {
+			if found.hash == w.polledHash {
 				w.update(found)
 			}
-			w.last = found.hash
+			w.polledHash = found.hash
 		}
 	}
 }
 
 // update parses the content if it changed, and puts its rules in force if they are valid.
-func (w *watch) update(found content) {
-	if found.hash == w.parsed {
+func (w *watcher) update(found content) {
+	if found.hash == w.parsedHash {
 		return
 	}
-	w.parsed = found.hash
+	w.parsedHash = found.hash
 	f, log := w.file, w.file.options.Log.With("file", w.file.path)
 	old := f.Set()
 	set, err := f.parse(found)
 	if err != nil {
-		f.state.Store(&state{set: old, err: notInForce(err)})
+		f.state.Store(&state{set: old, err: reloadError(err)})
 		log.Error("the new rules are invalid; the previous rules stay in force", "error", err)
 		return
 	}
-	changed := set.keep(old)
+	changed := set.reuseUnchanged(old)
 	f.state.Store(&state{set: set})
-	log.Info("new rules are in force", "rules", len(set.names), "changed", changed, "removed", old.without(set))
+	log.Info("new rules are in force", "rules", len(set.names), "changed", changed, "removed", old.namesNotIn(set))
 	if f.options.OnChange != nil {
 		f.options.OnChange(set)
 	}
@@ -66,7 +66,7 @@ func (w *watch) update(found content) {
 
 // reuseUnchanged replaces each unchanged rule in s with its instance from old. It returns the names
 // of the new and changed rules.
-func (s *Set) keep(old *Set) (changed []string) {
+func (s *Set) reuseUnchanged(old *Set) (changed []string) {
 	for _, name := range s.names {
 		if before := old.rules[name]; before != nil && isSame(before, s.rules[name]) {
 			s.rules[name] = before
@@ -84,7 +84,7 @@ func isSame(a, b *bucket.Rule) bool {
 }
 
 // namesNotIn returns the names of the rules that are in s but not in other.
-func (s *Set) without(other *Set) (names []string) {
+func (s *Set) namesNotIn(other *Set) (names []string) {
 	for _, name := range s.names {
 		if _, ok := other.rules[name]; !ok {
 			names = append(names, name)

@@ -11,25 +11,25 @@ import (
 
 // parser reads a file and collects its errors.
 type parser struct {
-	file  string
-	errs  []error // at most maxErrors
-	count int     // total number of errors, including those beyond maxErrors
+	file     string
+	errs     []error // at most maxErrors
+	errCount int     // total number of errors, including those beyond maxErrors
 }
 
 // parseDocument returns the root of the file's only YAML document, or nil after recording an error.
-func (p *parser) document(data []byte) *yaml.Node {
+func (p *parser) parseDocument(data []byte) *yaml.Node {
 	if len(data) > MaxSize {
 		p.add(&Error{Problem: "the file is over 1 MiB; split it, or remove comments"})
 		return nil
 	}
-	if line, column, ok := unreadable(data); ok {
+	if line, column, ok := findInvalidByte(data); ok {
 		p.add(&Error{Line: line, Column: column, Problem: "invalid byte; save the file as UTF-8"})
 		return nil
 	}
 	// Allow duplicate keys here; parser.fields reports them with both line numbers.
 	loader, err := yaml.NewLoader(bytes.NewReader(data), yaml.WithUniqueKeys(false))
 	if err != nil {
-		p.syntax(err)
+		p.addSyntaxError(err)
 		return nil
 	}
 	var doc, next yaml.Node
@@ -38,23 +38,23 @@ func (p *parser) document(data []byte) *yaml.Node {
 		p.add(&Error{Line: 1, Column: 1, Problem: "the file is empty; add rules: and list the rules under it"})
 		return nil
 	case err != nil:
-		p.syntax(err)
+		p.addSyntaxError(err)
 		return nil
 	}
 	switch err := loader.Load(&next); {
 	case err == nil:
 		p.errorf(&next, "", "unexpected second document; put all rules under a single rules: field")
 	case !errors.Is(err, io.EOF):
-		p.syntax(err)
+		p.addSyntaxError(err)
 	}
-	if p.count > 0 {
+	if p.errCount > 0 {
 		return nil
 	}
 	return doc.Content[0]
 }
 
 // addSyntaxError records an error from the YAML library.
-func (p *parser) syntax(err error) {
+func (p *parser) addSyntaxError(err error) {
 	f := &Error{Problem: err.Error(), cause: err}
 	if e, ok := errors.AsType[*yaml.LoadError](err); ok {
 		f.Line, f.Column, f.Problem = e.Mark.Line, e.Mark.Column, e.Message
@@ -69,9 +69,9 @@ func (p *parser) syntax(err error) {
 	p.add(f)
 }
 
-// unreadable finds the first byte that isn't UTF-8, or the first control character that YAML
+// findInvalidByte finds the first byte that isn't UTF-8, or the first control character that YAML
 // forbids. The YAML library reports such errors without a position.
-func unreadable(data []byte) (line, column int, found bool) {
+func findInvalidByte(data []byte) (line, column int, found bool) {
 	line, column = 1, 1
 	for len(data) > 0 {
 		r, size := utf8.DecodeRune(data)

@@ -12,8 +12,8 @@ import (
 )
 
 // parseExceptions parses the "exceptions" field, and attaches the exceptions to the rules in set.
-func (p *parser) exceptions(n *yaml.Node, set *Set) {
-	if !p.isMapping(n, "", "the name of a rule, and below it the keys") {
+func (p *parser) parseExceptions(n *yaml.Node, set *Set) {
+	if !p.expectMapping(n, "", "the name of a rule, and below it the keys") {
 		return
 	}
 	byName := map[string][]exception.Exception{}
@@ -24,7 +24,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 			p.errorf(f.key, f.name, "exceptions for an unknown rule; use a name listed under rules:")
 			continue
 		}
-		if !p.isMapping(f.value, f.name, "a key and its change, such as acme: 100/minute") {
+		if !p.expectMapping(f.value, f.name, "a key and its change, such as acme: 100/minute") {
 			continue
 		}
 		for key := range p.fields(f.value) {
@@ -34,7 +34,7 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 			} else if first != isNetwork {
 				p.errorf(key.key, f.name, "exceptions for both names and addresses, so a user whose name looks like an address would get its exception; count addresses under a rule with another name")
 			}
-			if change, ok := p.change(key, f.name, rules); ok {
+			if change, ok := p.parseChange(key, f.name, rules); ok {
 				byName[f.name] = append(byName[f.name], exception.Exception{Key: key.name, Change: change})
 			}
 		}
@@ -49,19 +49,19 @@ func (p *parser) exceptions(n *yaml.Node, set *Set) {
 }
 
 // expectMapping reports whether n is a mapping. If not, it records an error, unless n is blank.
-func (p *parser) isMapping(n *yaml.Node, rule, content string) bool {
-	if p.plain(n, rule) && n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
+func (p *parser) expectMapping(n *yaml.Node, rule, content string) bool {
+	if p.expectPlain(n, rule) && n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
 		p.errorf(n, rule, "expected exceptions, not a %s; write %s", kindName(n), content)
 	}
 	return n.Kind == yaml.MappingNode
 }
 
 // parseChange parses one exception's change, which must apply to at least one of the rules.
-func (p *parser) change(f field, name string, rules []*bucket.Rule) (_ bucket.Change, ok bool) {
+func (p *parser) parseChange(f field, name string, rules []*bucket.Rule) (_ bucket.Change, ok bool) {
 	if network, err := netip.ParsePrefix(f.name); err == nil && network != network.Masked() {
 		p.errorf(f.key, name, "the network %v has host bits set; use %v, or the address alone", network, network.Masked())
 	}
-	text, ok := p.text(f.value, name)
+	text, ok := p.parseScalar(f.value, name)
 	if !ok {
 		return bucket.Change{}, false
 	}

@@ -8,7 +8,7 @@ import (
 
 // expectPlain records an error and returns false if n is an alias or has a tag. Forbidding both
 // keeps each rule's definition in one place, and stops a file from expanding to a huge document.
-func (p *parser) plain(n *yaml.Node, rule string) bool {
+func (p *parser) expectPlain(n *yaml.Node, rule string) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:
 		p.errorf(n, rule, "unsupported alias %q; write its value instead", "*"+shorten(n.Value))
@@ -21,9 +21,9 @@ func (p *parser) plain(n *yaml.Node, rule string) bool {
 }
 
 // parseScalar returns the text of a non-empty scalar of any YAML type, or records an error.
-func (p *parser) text(n *yaml.Node, rule string) (text string, ok bool) {
+func (p *parser) parseScalar(n *yaml.Node, rule string) (text string, ok bool) {
 	switch {
-	case !p.plain(n, rule):
+	case !p.expectPlain(n, rule):
 		return "", false
 	case n.Kind != yaml.ScalarNode:
 		p.errorf(n, rule, "expected a string, not a %s; write a name and its limits, such as login: 5/second; policy deny", kindName(n))
@@ -62,7 +62,7 @@ func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			f := field{key: n.Content[i], value: n.Content[i+1]}
 			var ok bool
-			if f.name, ok = p.text(f.key, ""); !ok {
+			if f.name, ok = p.parseScalar(f.key, ""); !ok {
 				continue
 			}
 			if first := lines[f.name]; first > 0 {

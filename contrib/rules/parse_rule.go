@@ -7,8 +7,8 @@ import (
 )
 
 // parseRoot parses the document's rules and exceptions into set.
-func (p *parser) rules(root *yaml.Node, set *Set) {
-	if !p.plain(root, "") {
+func (p *parser) parseRoot(root *yaml.Node, set *Set) {
+	if !p.expectPlain(root, "") {
 		return
 	}
 	if root.Kind != yaml.MappingNode {
@@ -20,7 +20,7 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 		switch f.name {
 		case "rules":
 			rules = f.value
-			p.ruleList(rules, set)
+			p.parseRules(rules, set)
 		case "exceptions":
 			exceptions = f.value
 		default:
@@ -30,14 +30,14 @@ func (p *parser) rules(root *yaml.Node, set *Set) {
 	if rules == nil {
 		p.errorf(root, "", "missing rules field; add rules: and list the rules under it")
 	}
-	if exceptions != nil && p.count == 0 { // an invalid rule would cause spurious errors here
-		p.exceptions(exceptions, set)
+	if exceptions != nil && p.errCount == 0 { // an invalid rule would cause spurious errors here
+		p.parseExceptions(exceptions, set)
 	}
 }
 
 // parseRules parses the "rules" field into set.
-func (p *parser) ruleList(n *yaml.Node, set *Set) {
-	if !p.plain(n, "") {
+func (p *parser) parseRules(n *yaml.Node, set *Set) {
+	if !p.expectPlain(n, "") {
 		return
 	}
 	if n.Kind != yaml.MappingNode || len(n.Content) == 0 {
@@ -45,7 +45,7 @@ func (p *parser) ruleList(n *yaml.Node, set *Set) {
 		return
 	}
 	for f := range p.fields(n) {
-		rule := p.rule(f)
+		rule := p.parseRule(f)
 		if rule == nil {
 			continue
 		}
@@ -55,12 +55,12 @@ func (p *parser) ruleList(n *yaml.Node, set *Set) {
 }
 
 // parseRule parses one rule. If the rule is invalid, it records an error and returns nil.
-func (p *parser) rule(f field) *bucket.Rule {
+func (p *parser) parseRule(f field) *bucket.Rule {
 	if _, err := bucket.ParseRule(f.name, "1/second"); err != nil { // validates the name alone
 		p.addError(f.key, f.name, err)
 		return nil
 	}
-	text, ok := p.text(f.value, f.name)
+	text, ok := p.parseScalar(f.value, f.name)
 	if !ok {
 		return nil
 	}

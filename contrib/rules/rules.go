@@ -97,8 +97,8 @@ type Set struct {
 func Parse(name string, data []byte) (*Set, error) {
 	p := &parser{file: name}
 	set := &Set{rules: map[string]*bucket.Rule{}}
-	if root := p.document(data); root != nil {
-		p.rules(root, set)
+	if root := p.parseDocument(data); root != nil {
+		p.parseRoot(root, set)
 	}
 	if err := p.err(); err != nil {
 		return nil, err

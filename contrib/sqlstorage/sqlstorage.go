@@ -48,11 +48,11 @@ func Open(ctx context.Context, db *sql.DB, dialect Dialect, namespace string) (c
 		db:         db,
 		namespace:  namespace,
 		statements: dialect.statements(),
-		turns:      make(chan struct{}, maxConnections),
+		sem:        make(chan struct{}, maxConnections),
 	}
 	within, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	if err := s.inTurn(within, s.ensureTable); errors.Is(err, errNoTable) {
+	if err := s.withSemaphore(within, s.ensureTable); errors.Is(err, errNoTable) {
 		return nil, fmt.Errorf("sqlstorage: %w", err)
 	}
 	if err := ctx.Err(); err != nil {
@@ -80,7 +80,7 @@ type storage struct {
 	db         *sql.DB
 	namespace  string
 	statements statements
-	turns      chan struct{} // semaphore of size maxConnections
+	sem        chan struct{} // semaphore of size maxConnections
 	hasTable   atomic.Bool
 }
 
@@ -144,12 +144,12 @@ func query[T any](ctx context.Context, s *storage, statement string, args ...any
 }
 
 // do acquires the semaphore, ensures that the table exists, and runs statement in a transaction.
-func (s *storage) do(ctx context.Context, a access, statement func(*sql.Tx) error) error {
-	err := s.inTurn(ctx, func(ctx context.Context) error {
+func (s *storage) do(ctx context.Context, mode txMode, statement func(*sql.Tx) error) error {
+	err := s.withSemaphore(ctx, func(ctx context.Context) error {
 		if err := s.ensureTable(ctx); err != nil {
 			return err
 		}
-		err := s.inTransaction(ctx, a, statement)
+		err := s.inTransaction(ctx, mode, statement)
 		if err != nil {
 			s.hasTable.Store(false) // the table may have been dropped
 		}
@@ -169,16 +169,16 @@ func (s *storage) do(ctx context.Context, a access, statement func(*sql.Tx) erro
 // withSemaphore runs f while holding the semaphore. It returns as soon as ctx ends, even if f
 // hangs, as lib/pq does on a silent server. A hanging f keeps holding the semaphore, so that such
 // calls can't exhaust the service's pool.
-func (s *storage) inTurn(ctx context.Context, f func(context.Context) error) error {
+func (s *storage) withSemaphore(ctx context.Context, f func(context.Context) error) error {
 	select {
-	case s.turns <- struct{}{}:
+	case s.sem <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	done := make(chan error, 1)
 	go func() {
 		done <- f(ctx)
-		<-s.turns
+		<-s.sem
 	}()
 	select {
 	case err := <-done:
@@ -199,7 +199,7 @@ func (s *storage) ensureTable(ctx context.Context) error {
 	if err := s.db.PingContext(ctx); err != nil {
 		return err
 	}
-	if s.findTable(ctx) == nil {
+	if s.probeTable(ctx) == nil {
 		return nil
 	}
 	// Replicas A and B start together, and both create the table. PostgreSQL may fail B's statement
@@ -208,7 +208,7 @@ func (s *storage) ensureTable(ctx context.Context) error {
 		_, err := tx.ExecContext(ctx, s.statements.create)
 		return err
 	})
-	findErr := s.findTable(ctx)
+	findErr := s.probeTable(ctx)
 	if findErr == nil {
 		return nil
 	}
@@ -219,8 +219,8 @@ func (s *storage) ensureTable(ctx context.Context) error {
 		errNoTable, errors.Join(createErr, findErr), s.statements.create)
 }
 
-// findTable sets hasTable if the table can be read.
-func (s *storage) findTable(ctx context.Context) error {
+// probeTable sets hasTable if the table can be read.
+func (s *storage) probeTable(ctx context.Context) error {
 	err := s.inTransaction(ctx, readOnly, func(tx *sql.Tx) error {
 		err := tx.QueryRowContext(ctx, s.statements.load, s.namespace, "").Scan(new([]byte))
 		if errors.Is(err, sql.ErrNoRows) {

@@ -9,10 +9,10 @@ import (
 
 // txMode is the access mode of a transaction. On a standby database, lib/pq can begin only
 // read-only transactions.
-type access int
+type txMode int
 
 const (
-	readOnly access = iota
+	readOnly txMode = iota
 	readWrite
 )
 
@@ -20,8 +20,8 @@ const (
 // statement and its arguments separately. Outside a transaction, a pooler such as PgBouncer may
 // switch the server connection in between, and then one of the application's statements runs with
 // our arguments.
-func (s *storage) inTransaction(ctx context.Context, a access, statement func(*sql.Tx) error) error {
-	conn, tx, err := s.begin(ctx, a)
+func (s *storage) inTransaction(ctx context.Context, mode txMode, statement func(*sql.Tx) error) error {
+	conn, tx, err := s.begin(ctx, mode)
 	if err != nil {
 		return err
 	}
@@ -38,14 +38,14 @@ func (s *storage) inTransaction(ctx context.Context, a access, statement func(*s
 
 // begin starts a transaction, and returns it with its connection. Like sql.DB.BeginTx, it retries a
 // few times if the server closed an idle connection.
-func (s *storage) begin(ctx context.Context, a access) (*sql.Conn, *sql.Tx, error) {
+func (s *storage) begin(ctx context.Context, mode txMode) (*sql.Conn, *sql.Tx, error) {
 	const attempts = 3
 	for range attempts {
 		conn, err := s.db.Conn(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
-		tx, err := conn.BeginTx(ctx, &sql.TxOptions{ReadOnly: a == readOnly})
+		tx, err := conn.BeginTx(ctx, &sql.TxOptions{ReadOnly: mode == readOnly})
 		if err == nil {
 			return conn, tx, nil
 		}

@@ -91,7 +91,7 @@ func ruleLabel(name string) string {
 	return name
 }
 
-func flag(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -10,7 +10,7 @@ import (
 // Table returns all metrics.
 func Table() []Metric {
 	var all []Metric
-	for _, part := range [][]Metric{decisions(), buckets(), members(), peers(), partitions()} {
+	for _, part := range [][]Metric{decisionMetrics(), bucketMetrics(), memberMetrics(), peerMetrics(), partitionMetrics()} {
 		all = append(all, part...)
 	}
 	for i, m := range all {
@@ -31,7 +31,7 @@ func untilClosed(values func(*Sample, Add)) func(*Sample, Add) {
 	}
 }
 
-func decisions() []Metric {
+func decisionMetrics() []Metric {
 	return []Metric{
 		{
 			Name: "shoal.decisions", Unit: "{decision}", Kind: Counter, Labels: []string{"rule", "path", "outcome"},
@@ -47,7 +47,7 @@ func decisions() []Metric {
 			Histogram: func(m *Sample) cluster.Histogram { return m.Forwarding },
 		},
 		gauge("shoal.scheduling.delay", "s", "How long goroutines have recently waited for a processor. Timeouts grow to ten times that.", func(m *Sample) float64 { return m.SchedulingDelay.Seconds() }),
-		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, according to Config.RulesError.", func(m *Sample) float64 { return flag(m.RulesFailing) }),
+		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, according to Config.RulesError.", func(m *Sample) float64 { return boolToFloat(m.RulesFailing) }),
 		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *Sample) float64 { return float64(m.Status.Ownership.Unreported) }),
 		counter("shoal.tokens.reported", "{token}", "Tokens that other replicas admitted without this owner, and reported.", func(m *Sample) int64 { return m.Status.Ownership.Reported }),
 		counter("shoal.tokens.owed", "{token}", "Tokens that were charged although the bucket didn't have them.", func(m *Sample) int64 { return m.Status.Ownership.Owed }),
@@ -59,19 +59,19 @@ func decisions() []Metric {
 	}
 }
 
-func buckets() []Metric {
+func bucketMetrics() []Metric {
 	return []Metric{
-		ofStores("shoal.buckets", "{bucket}", Gauge, "Buckets in memory, including the copies for other replicas. Full buckets need no memory.", func(b *cluster.BucketMetrics) int64 { return int64(b.Buckets) }),
-		ofStores("shoal.memory", "By", Gauge, "Memory used by buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.Bytes) }),
-		ofStores("shoal.memory.limit", "By", Gauge, "Memory limit for buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.MaxBytes) }),
-		ofStores("shoal.buckets.shared", "{bucket}", Gauge, "Buckets that several keys share because the memory is full.", func(b *cluster.BucketMetrics) int64 { return int64(b.Shared) }),
-		ofStores("shoal.buckets.shared.decisions", "{decision}", Counter, "Decisions by shared buckets. Such a decision may deny a key early.", func(b *cluster.BucketMetrics) int64 { return b.SharedDecisions }),
+		perStoreMetric("shoal.buckets", "{bucket}", Gauge, "Buckets in memory, including the copies for other replicas. Full buckets need no memory.", func(b *cluster.BucketMetrics) int64 { return int64(b.Buckets) }),
+		perStoreMetric("shoal.memory", "By", Gauge, "Memory used by buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.Bytes) }),
+		perStoreMetric("shoal.memory.limit", "By", Gauge, "Memory limit for buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.MaxBytes) }),
+		perStoreMetric("shoal.buckets.shared", "{bucket}", Gauge, "Buckets that several keys share because the memory is full.", func(b *cluster.BucketMetrics) int64 { return int64(b.Shared) }),
+		perStoreMetric("shoal.buckets.shared.decisions", "{decision}", Counter, "Decisions by shared buckets. Such a decision may deny a key early.", func(b *cluster.BucketMetrics) int64 { return b.SharedDecisions }),
 	}
 }
 
 // perStoreMetric returns a metric with one value for each of the two stores: the regular buckets
 // ("keys") and the local shares ("shares").
-func ofStores(name, unit string, kind Kind, help string, value func(*cluster.BucketMetrics) int64) Metric {
+func perStoreMetric(name, unit string, kind Kind, help string, value func(*cluster.BucketMetrics) int64) Metric {
 	return Metric{
 		Name: name, Unit: unit, Kind: kind, Labels: []string{"store"}, Help: help,
 		Values: func(m *Sample, add Add) {
@@ -84,11 +84,11 @@ func ofStores(name, unit string, kind Kind, help string, value func(*cluster.Buc
 // hashBits is the number of hash bits to export, few enough that a float64 holds them exactly.
 const hashBits = 52
 
-func members() []Metric {
+func memberMetrics() []Metric {
 	return []Metric{
-		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *Sample) float64 { return flag(m.Ready) }),
+		gauge("shoal.ready", "", "1 if the replica is ready for requests.", func(m *Sample) float64 { return boolToFloat(m.Ready) }),
 		gauge("shoal.uptime", "s", "Time since the start of the replica.", func(m *Sample) float64 { return m.Uptime.Seconds() }),
-		gauge("shoal.join.failing", "", "1 if the replica has never met another one, and its last search has failed.", func(m *Sample) float64 { return flag(m.Status.JoinProblem != "") }),
+		gauge("shoal.join.failing", "", "1 if the replica has never met another one, and its last search has failed.", func(m *Sample) float64 { return boolToFloat(m.Status.JoinProblem != "") }),
 		gauge("shoal.members", "{member}", "Live replicas, including this one.", func(m *Sample) float64 { return float64(m.Members) }),
 		gauge("shoal.members.unreachable", "{member}", "Members that don't answer this replica.", func(m *Sample) float64 { return float64(m.Unreachable) }),
 		gauge("shoal.members.lost", "{member}", "Members that vanished within the last hour without leaving, and aren't back. They have crashed or are cut off.", func(m *Sample) float64 { return float64(len(m.Status.LostMembers)) }),
@@ -96,7 +96,7 @@ func members() []Metric {
 			Name: "shoal.link.missing", Kind: Gauge, Labels: []string{"link"}, Values: missingLinks,
 			Help: "1 for each lost member, and each seed that this replica can't join. If both ends report a link, both are running but count separately.",
 		},
-		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(disagreeing(m.Status.Members)) }),
+		gauge("shoal.members.disagreeing", "{member}", "Members whose view differs from this replica's.", func(m *Sample) float64 { return float64(countDisagreeing(m.Status.Members)) }),
 		gauge("shoal.table.hash", "", "First 52 bits of a hash of the assigned owners. Replicas with the same view have the same value.", func(m *Sample) float64 { return float64(m.Status.TableHash >> (64 - hashBits)) }),
 		gauge("shoal.gossip.health", "", "This replica's memberlist health score, from 0 (healthy) to 7.", func(m *Sample) float64 { return float64(m.Status.GossipHealth) }),
 		counter("shoal.suspensions", "{suspension}", "Times that this process was paused for more than a second.", func(m *Sample) int64 { return m.Status.Ownership.Suspensions }),
@@ -121,7 +121,7 @@ func missingLinks(m *Sample, add Add) {
 	}
 }
 
-func disagreeing(members []cluster.Member) (n int) {
+func countDisagreeing(members []cluster.Member) (n int) {
 	for _, m := range members {
 		if m.Reachable && !m.Agrees {
 			n++
@@ -130,7 +130,7 @@ func disagreeing(members []cluster.Member) (n int) {
 	return n
 }
 
-func peers() []Metric {
+func peerMetrics() []Metric {
 	return []Metric{
 		{
 			Name: "shoal.frame.requests", Unit: "{request}", Kind: Histogram, Divisor: 1,
@@ -142,15 +142,15 @@ func peers() []Metric {
 		counter("shoal.datagrams.dropped", "{datagram}", "Gossip that did not come from a replica of this cluster, or came too late.", func(m *Sample) int64 { return m.Status.Traffic.DatagramsDropped }),
 		counter("shoal.connections.rejected", "{connection}", "Connections from programs that are not replicas of this cluster.", func(m *Sample) int64 { return m.Status.Traffic.ConnectionsRejected }),
 		counter("shoal.silences", "{silence}", "Times that a connected peer did not answer in time.", func(m *Sample) int64 { return m.Status.Traffic.Silences }),
-		ofPeers("shoal.peer.reachable", "", "1 if the peer answers this replica.", func(p cluster.Member) float64 { return flag(p.Reachable) }),
-		ofPeers("shoal.peer.connected", "", "1 if the peer is connected.", func(p cluster.Member) float64 { return flag(p.Connected) }),
-		ofPeers("shoal.peer.silent", "", "1 if an answer from the peer is overdue. Requests to the peer fail at once.", func(p cluster.Member) float64 { return flag(p.Silent) }),
-		ofPeers("shoal.peer.queue", "{request}", "Requests waiting to be sent to the peer.", func(p cluster.Member) float64 { return float64(p.Queued) }),
-		ofPeers("shoal.peer.unanswered", "{frame}", "Frames without an answer from the peer.", func(p cluster.Member) float64 { return float64(p.Unanswered) }),
+		perPeerGauge("shoal.peer.reachable", "", "1 if the peer answers this replica.", func(p cluster.Member) float64 { return boolToFloat(p.Reachable) }),
+		perPeerGauge("shoal.peer.connected", "", "1 if the peer is connected.", func(p cluster.Member) float64 { return boolToFloat(p.Connected) }),
+		perPeerGauge("shoal.peer.silent", "", "1 if an answer from the peer is overdue. Requests to the peer fail at once.", func(p cluster.Member) float64 { return boolToFloat(p.Silent) }),
+		perPeerGauge("shoal.peer.queue", "{request}", "Requests waiting to be sent to the peer.", func(p cluster.Member) float64 { return float64(p.Queued) }),
+		perPeerGauge("shoal.peer.unanswered", "{frame}", "Frames without an answer from the peer.", func(p cluster.Member) float64 { return float64(p.Unanswered) }),
 	}
 }
 
-func partitions() []Metric {
+func partitionMetrics() []Metric {
 	return []Metric{
 		{
 			Name: "shoal.partitions", Unit: "{partition}", Kind: Gauge, Labels: []string{"state"},
@@ -189,7 +189,7 @@ func gauge(name, unit, help string, value func(*Sample) float64) Metric {
 	return Metric{Name: name, Unit: unit, Kind: Gauge, Help: help, Values: func(m *Sample, add Add) { add(value(m)) }}
 }
 
-func ofPeers(name, unit, help string, value func(cluster.Member) float64) Metric {
+func perPeerGauge(name, unit, help string, value func(cluster.Member) float64) Metric {
 	return Metric{Name: name, Unit: unit, Kind: Gauge, Labels: []string{"peer"}, Help: help, Values: func(m *Sample, add Add) {
 		for _, p := range m.Status.Members {
 			if !p.Self {
