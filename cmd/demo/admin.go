@@ -41,7 +41,7 @@ func newAdmin(node *cluster.Node, log *slog.Logger) (http.Handler, error) {
 // withOwnCatalog returns a limiter whose rules stay off the admin page, because they are registered
 // in a separate catalog. The twenty rules of the tutorials would bury the rules that a visitor
 // looks for.
-func unlisted(node *cluster.Node) bucket.Limiter {
+func withOwnCatalog(node *cluster.Node) bucket.Limiter {
 	type limiter struct{ bucket.Limiter } // nested, so that the Catalog below shadows the node's
 	return &struct {
 		limiter
@@ -54,13 +54,13 @@ func unlisted(node *cluster.Node) bucket.Limiter {
 func (d *demo) adminPage() http.Handler {
 	var firstVisit sync.Once
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		replicas := d.running()
+		replicas := d.runningReplicas()
 		if len(replicas) == 0 {
 			writeProblem(w, http.StatusServiceUnavailable, "no replica is running")
 			return
 		}
 		firstVisit.Do(func() {
-			if err := newCustomers().spend(context.WithoutCancel(r.Context()), replicas); err != nil {
+			if err := newCustomers().seedUsage(context.WithoutCancel(r.Context()), replicas); err != nil {
 				d.config.log.Warn("the customers could not use their quotas", "error", err)
 			}
 		})

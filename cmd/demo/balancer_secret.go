@@ -33,7 +33,7 @@ func (s *balancerSecret) sign(h http.Header) { h.Set(secretHeader, s.text.Reveal
 
 // clientIP is an httpmw.KeyFunc that returns the client's address. It trusts X-Forwarded-For only
 // if the request carries the secret.
-func (s *balancerSecret) client(r *http.Request) (string, error) {
+func (s *balancerSecret) clientIP(r *http.Request) (string, error) {
 	if s.text.Matches(r.Header.Get(secretHeader)) {
 		return s.balanced.Key(r)
 	}

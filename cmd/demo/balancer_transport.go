@@ -11,7 +11,7 @@ import (
 
 const (
 	dialTimeout   = 2 * time.Second
-	answerTimeout = maxDuration + 5*time.Second
+	answerTimeout = maxSlowDuration + 5*time.Second
 	// idleTimeout is shorter than a replica's own timeouts. Otherwise the replica might close an
 	// idle connection just as the balancer reuses it.
 	idleTimeout = 5 * time.Second
@@ -71,7 +71,7 @@ func (r *roundRobin) RoundTrip(request *http.Request) (response *http.Response, 
 			break
 		}
 		if !isDialError(err) {
-			if repeated || !isRepeatable(request) || isTimeout(err) {
+			if repeated || !isRetryable(request) || isTimeout(err) {
 				break
 			}
 			repeated = true
@@ -86,7 +86,7 @@ func isDialError(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-func isRepeatable(r *http.Request) bool {
+func isRetryable(r *http.Request) bool {
 	return (r.Method == http.MethodGet || r.Method == http.MethodHead) && (r.Body == nil || r.Body == http.NoBody)
 }
 

@@ -15,9 +15,9 @@ type customers struct {
 }
 
 type customer struct {
-	name  string
-	plan  *bucket.Rule
-	spent int64 // total tokens that seedUsage requests for the customer
+	name       string
+	plan       *bucket.Rule
+	seedTokens int64 // total tokens that seedUsage requests for the customer
 }
 
 func newCustomers() customers {
@@ -28,7 +28,7 @@ func newCustomers() customers {
 
 // handler serves /quota. It charges the customer named in the query; unknown customers get the free
 // plan.
-func (c customers) route(limiter bucket.Limiter) http.Handler {
+func (c customers) handler(limiter bucket.Limiter) http.Handler {
 	name := func(r *http.Request) (string, error) { return r.URL.Query().Get("customer"), nil }
 	plan := func(r *http.Request) *bucket.Rule {
 		for _, one := range c.all {
@@ -43,11 +43,11 @@ func (c customers) route(limiter bucket.Limiter) http.Handler {
 
 // seedUsage charges a few weeks' worth of requests, spread over the replicas, so that the admin
 // page has something to show.
-func (c customers) spend(ctx context.Context, replicas []*replica) error {
+func (c customers) seedUsage(ctx context.Context, replicas []*replica) error {
 	const requests = 24
 	for _, one := range c.all {
 		for i := range requests {
-			if _, err := replicas[i%len(replicas)].node.Take(ctx, one.plan, one.name, one.spent/requests); err != nil {
+			if _, err := replicas[i%len(replicas)].node.Take(ctx, one.plan, one.name, one.seedTokens/requests); err != nil {
 				return err
 			}
 		}

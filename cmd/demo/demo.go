@@ -24,13 +24,13 @@ import (
 
 // demoConfig holds the flags of "demo" without a subcommand.
 type demoConfig struct {
-	replicas int
-	listen   string            // the balancer's address; unless its port is 0, replica i uses port+i
-	fallback string            // address to use if listen is unavailable; "" if -listen was given
-	mysql    credential.Secret // data source name; zero for the built-in table of continents
-	distance time.Duration     // the round trip between the zones
-	timeout  time.Duration     // cluster.Config.RequestTimeout
-	log      *slog.Logger
+	replicas       int
+	listen         string            // the balancer's address; unless its port is 0, replica i uses port+i
+	fallbackListen string            // address to use if listen is unavailable; "" if -listen was given
+	mysql          credential.Secret // data source name; zero for the built-in table of continents
+	distance       time.Duration     // the round trip between the zones
+	timeout        time.Duration     // cluster.Config.RequestTimeout
+	log            *slog.Logger
 }
 
 // defaultTimeout is longer than the default of package cluster, because all replicas share one
@@ -60,8 +60,8 @@ type demo struct {
 // startDemo starts the replicas and the load balancer. On error it leaves nothing running.
 func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	listeners, err := listenAll(c.listen, 1+c.replicas)
-	if err != nil && c.fallback != "" {
-		c.listen = c.fallback
+	if err != nil && c.fallbackListen != "" {
+		c.listen = c.fallbackListen
 		listeners, err = listenAll(c.listen, 1+c.replicas)
 	}
 	if err != nil {
@@ -107,7 +107,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 			Log:            d.config.log.With("replica", number),
 			Network:        host,
 		},
-		client: httpmw.KeyFunc(d.secret.client),
+		client: httpmw.KeyFunc(d.secret.clientIP),
 		mysql:  d.config.mysql,
 		log:    d.config.log,
 	})
@@ -125,7 +125,7 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 // seeds returns the gossip addresses of the live replicas that the named replica can reach: during
 // a network split, only those on its side.
 func (d *demo) seeds(name string) (seeds []string) {
-	for _, r := range d.living() {
+	for _, r := range d.liveReplicas() {
 		if d.net.Side(r.node.Status().Name) == d.net.Side(name) {
 			seeds = append(seeds, r.node.Status().Address)
 		}
@@ -134,7 +134,7 @@ func (d *demo) seeds(name string) (seeds []string) {
 }
 
 // liveReplicas returns the replicas that were neither stopped nor killed, sorted by number.
-func (d *demo) living() []*replica {
+func (d *demo) liveReplicas() []*replica {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.replicas)
@@ -150,14 +150,14 @@ func listenAll(address string, n int) ([]net.Listener, error) {
 	}
 	listeners := make([]net.Listener, 0, n)
 	for i := range n {
-		user := "the load balancer"
+		component := "the load balancer"
 		if i > 0 {
-			user = replicaName(i)
+			component = replicaName(i)
 		}
 		if port != 0 {
 			text = strconv.Itoa(port + i)
 		}
-		l, err := listen("-listen", user, net.JoinHostPort(host, text))
+		l, err := listen("-listen", component, net.JoinHostPort(host, text))
 		if err != nil {
 			closeAll(listeners)
 			return nil, err
@@ -190,8 +190,8 @@ func (d *demo) printStarted(io.Writer) {}
 
 func (d *demo) printReady(w io.Writer) {
 	front := d.balancer.server.address()
-	replicas := d.living()
-	fmt.Fprintf(w, "Shoal: %s with one set of limits, ready in %.1f s\n\n", count(len(replicas), "replica"), time.Since(d.began).Seconds())
+	replicas := d.liveReplicas()
+	fmt.Fprintf(w, "Shoal: %s with one set of limits, ready in %.1f s\n\n", pluralize(len(replicas), "replica"), time.Since(d.began).Seconds())
 	fmt.Fprintf(w, "  %-14s http://%s%s   open this page, and kill a replica\n", "dashboard", front, dashboardPath)
 	fmt.Fprintf(w, "  %-14s http://%s%s   look up acme, and give them a higher quota\n", "admin page", front, adminPath)
 	fmt.Fprintf(w, "  %-14s http://%s\n", "load balancer", front)
@@ -218,7 +218,7 @@ func (d *demo) close(ctx context.Context) error {
 	d.startMu.Lock()
 	d.closed = true
 	d.startMu.Unlock()
-	replicas := d.living()
+	replicas := d.liveReplicas()
 	errs := make([]error, len(replicas)+1)
 	if d.balancer != nil {
 		errs[len(replicas)] = d.balancer.close(ctx)

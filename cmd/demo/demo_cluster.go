@@ -14,9 +14,9 @@ import (
 // This file implements dashboard.Cluster.
 
 var (
-	errFull    = fmt.Errorf("there are already %d replicas, the maximum", maxReplicas)
-	errLast    = errors.New("at least one replica must keep running; start another one first")
-	errClosing = errors.New("the demo is shutting down")
+	errTooManyReplicas = fmt.Errorf("there are already %d replicas, the maximum", maxReplicas)
+	errLastReplica     = errors.New("at least one replica must keep running; start another one first")
+	errClosing         = errors.New("the demo is shutting down")
 )
 
 // Replicas implements dashboard.Cluster.
@@ -77,7 +77,7 @@ func (d *demo) freeNumber(name string) (int, error) {
 	if name != "" {
 		return 0, fmt.Errorf("invalid replica name %q; use a name from replica-1 to replica-%d", name, maxReplicas)
 	}
-	return 0, errFull
+	return 0, errTooManyReplicas
 }
 
 func replicaName(number int) string { return "replica-" + strconv.Itoa(number) }
@@ -143,7 +143,7 @@ func (d *demo) Kill(names ...string) error {
 
 // remove removes the named replicas from d.replicas, and marks them as leaving if graceful is set,
 // or else as killed. On error it removes none.
-func (d *demo) remove(names []string, leaves bool) (removed []*replica, err error) {
+func (d *demo) remove(names []string, graceful bool) (removed []*replica, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	rest := slices.Clone(d.replicas)
@@ -156,10 +156,10 @@ func (d *demo) remove(names []string, leaves bool) (removed []*replica, err erro
 		rest = slices.Delete(rest, i, i+1)
 	}
 	if len(rest) == 0 {
-		return nil, errLast
+		return nil, errLastReplica
 	}
 	d.replicas = rest
-	if leaves {
+	if graceful {
 		d.leaving = append(d.leaving, removed...)
 		return removed, nil
 	}
@@ -173,7 +173,7 @@ func (d *demo) remove(names []string, leaves bool) (removed []*replica, err erro
 
 // Split implements dashboard.Cluster. The first half of the replicas is on one side.
 func (d *demo) Split() (names [2][]string, err error) {
-	replicas := d.living()
+	replicas := d.liveReplicas()
 	if len(replicas) < 2 {
 		return names, errors.New("a split needs at least two replicas")
 	}

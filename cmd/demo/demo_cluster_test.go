@@ -67,7 +67,7 @@ func testChangingReplicas(t *testing.T, d *demo) {
 			t.Error(err)
 		}
 	}
-	if err := d.Kill("replica-4"); err != errLast {
+	if err := d.Kill("replica-4"); err != errLastReplica {
 		t.Errorf("killing the last replica: %v", err)
 	}
 	if _, err := d.Split(); err == nil {

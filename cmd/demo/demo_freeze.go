@@ -13,13 +13,13 @@ import (
 
 // Freeze implements dashboard.Cluster.
 func (d *demo) Freeze(name string) (thaw func(), err error) {
-	running := d.running()
+	running := d.runningReplicas()
 	i := slices.IndexFunc(running, func(r *replica) bool { return replicaName(r.number) == name })
 	switch {
 	case i < 0:
 		return nil, fmt.Errorf("no running replica has the name %q", name)
 	case len(running) == 1:
-		return nil, errLast
+		return nil, errLastReplica
 	}
 	r := running[i]
 	r.clock.Pause()
@@ -33,8 +33,8 @@ func (d *demo) Freeze(name string) (thaw func(), err error) {
 }
 
 // runningReplicas returns the live replicas that aren't frozen.
-func (d *demo) running() []*replica {
-	return slices.DeleteFunc(d.living(), func(r *replica) bool { return r.host.IsFrozen() })
+func (d *demo) runningReplicas() []*replica {
+	return slices.DeleteFunc(d.liveReplicas(), func(r *replica) bool { return r.host.IsFrozen() })
 }
 
 // freezable wraps next so that requests block while the clock is paused. c may be nil.

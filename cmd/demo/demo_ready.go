@@ -13,12 +13,12 @@ import (
 
 const (
 	// readyTimeout limits the wait for the replicas to form a cluster. About 0.7 s is normal.
-	formTimeout = 30 * time.Second
-	maxProbes   = 10_000
+	readyTimeout = 30 * time.Second
+	maxProbeKeys = 10_000
 )
 
 func (d *demo) waitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, formTimeout, fmt.Errorf("the replicas have not found each other within %v; -v shows more", formTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("the replicas have not found each other within %v; -v shows more", readyTimeout))
 	defer cancel()
 	if err := poll(ctx, d.settled); err != nil {
 		return err
@@ -30,19 +30,19 @@ func (d *demo) waitReady(ctx context.Context) error {
 // settled reports whether all replicas are ready, agree on the assignment of partitions, and
 // answer each other.
 func (d *demo) settled() bool {
-	replicas := d.living()
+	replicas := d.liveReplicas()
 	for _, r := range replicas {
 		members := r.node.Status().Members
 		if !r.node.Ready() || len(members) != len(replicas) || slices.ContainsFunc(members, func(m cluster.Member) bool { return !m.Agrees }) {
 			return false
 		}
 	}
-	return answerEachOther(replicas)
+	return canReachEachOther(replicas)
 }
 
 // canReachEachOther reports whether every replica gets an answer from every owner. It peeks at one
 // key per owner.
-func answerEachOther(replicas []*replica) bool {
+func canReachEachOther(replicas []*replica) bool {
 	rule := bucket.MustRule("probe", "1/second")
 	for _, key := range keyOfEachOwner(replicas, rule) {
 		for _, r := range replicas {
@@ -56,7 +56,7 @@ func answerEachOther(replicas []*replica) bool {
 
 func keyOfEachOwner(replicas []*replica, rule *bucket.Rule) (keys []string) {
 	owners := map[string]bool{}
-	for i := 0; len(owners) < len(replicas) && i < maxProbes; i++ {
+	for i := 0; len(owners) < len(replicas) && i < maxProbeKeys; i++ {
 		key := strconv.Itoa(i)
 		if owner := replicas[0].node.Locate(rule, key).Assigned; !owners[owner] {
 			owners[owner] = true

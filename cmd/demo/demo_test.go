@@ -224,7 +224,7 @@ func testInvalidRequests(t *testing.T, d *demo) {
 		{"GET", "/try?%%%", "", nil, 400},
 		{"GET", "/slow?ms=soon", "", nil, 400},
 		{"POST", "/slow", "", nil, 405},
-		{"POST", "/try", strings.Repeat("x", maxForm+1), []string{"Content-Type: application/x-www-form-urlencoded"}, 400},
+		{"POST", "/try", strings.Repeat("x", maxFormSize+1), []string{"Content-Type: application/x-www-form-urlencoded"}, 400},
 		{"POST", "/try?limit=1/hour", "x", []string{"Content-Type: ;;;"}, 400},
 		{"POST", "/test", strings.Repeat("x", maxBody+1), nil, 413},
 		{"GET", "/test", "", []string{"Upgrade: websocket", "Connection: upgrade"}, 200},

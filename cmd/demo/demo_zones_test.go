@@ -16,7 +16,7 @@ func TestExhaustedKeysOutliveTheirZone(t *testing.T) {
 	const keys = 100
 	d := newDemo(t)
 	rule := bucket.MustRule("quota", "1/day")
-	survivor := d.living()[1].node
+	survivor := d.liveReplicas()[1].node
 	// admitted takes a token for each key, until the owner has answered.
 	admitted := func() (n int) {
 		for key := range keys {
@@ -55,7 +55,7 @@ func TestExhaustedKeysOutliveTheirZone(t *testing.T) {
 // buckets counts the buckets of all replicas, with the copies. CopyLag can't tell that a charge was
 // copied: it is also 0 until the owner collects the change.
 func (d *demo) buckets() (n int) {
-	for _, r := range d.living() {
+	for _, r := range d.liveReplicas() {
 		n += r.node.Metrics().Buckets.Buckets
 	}
 	return n
@@ -63,7 +63,7 @@ func (d *demo) buckets() (n int) {
 
 // placed reports whether every partition is at its assigned owner and has a standby.
 func (d *demo) placed() bool {
-	for _, r := range d.living() {
+	for _, r := range d.liveReplicas() {
 		members := r.node.Status().Members
 		self := members[slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })]
 		if r.node.Status().Ownership.Owned != self.Partitions || r.node.Metrics().CopyLag > 0 {

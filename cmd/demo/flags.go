@@ -50,10 +50,10 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 		return c, err
 	}
 	c.log = newLog(stderr, *verbose)
-	c.fallback = "127.0.0.1:0"
+	c.fallbackListen = "127.0.0.1:0"
 	fs.Visit(func(f *flag.Flag) {
 		if f.Name == "listen" {
-			c.fallback = ""
+			c.fallbackListen = ""
 		}
 	})
 	if c.replicas < 1 || c.replicas > maxReplicas {
@@ -63,7 +63,7 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 		return c, usagef("-distance %v is not between 0s and %v", c.distance, maxDistance)
 	}
 	c.timeout = defaultTimeout + 3*c.distance
-	port, err := checkAddress(c.listen)
+	port, err := parsePort(c.listen)
 	if err != nil {
 		return c, usagef("-listen: %w", err)
 	}
@@ -100,7 +100,7 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	}
 	c.log = newLog(stderr, *verbose)
 	c.Cluster.Log = c.log
-	c.Cluster.Seeds = list(*seeds)
+	c.Cluster.Seeds = splitList(*seeds)
 	if *data != "" {
 		c.Cluster.Snapshots = cluster.Dir(*data)
 	}
@@ -113,12 +113,12 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 			return c, usagef("-secret-file: %s is empty", *secret)
 		}
 	}
-	proxies, err := parsePrefixes(list(*trusted))
+	proxies, err := parsePrefixes(splitList(*trusted))
 	if err != nil {
 		return c, usagef("-trusted-proxies: %w", err)
 	}
 	c.client = httpmw.ClientIP(proxies...)
-	if _, err := checkAddress(c.http); err != nil {
+	if _, err := parsePort(c.http); err != nil {
 		return c, usagef("-http: %w", err)
 	}
 	if c.linger < 0 || c.linger > maxLinger {
@@ -145,7 +145,7 @@ func parse(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) erro
 		fs.PrintDefaults()
 		return err
 	case err != nil:
-		return usageError{explain(fs, err)}
+		return usageError{explainFlagError(fs, err)}
 	case fs.NArg() > 0:
 		return usagef("unexpected argument %q; the commands are replica and load, and come before all flags", fs.Arg(0))
 	}
@@ -154,7 +154,7 @@ func parse(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) erro
 
 // explainFlagError replaces the flag package's bare "parse error" with a description of the
 // expected value.
-func explain(fs *flag.FlagSet, err error) error {
+func explainFlagError(fs *flag.FlagSet, err error) error {
 	text, found := strings.CutSuffix(err.Error(), ": parse error")
 	if !found {
 		return err

@@ -22,7 +22,7 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 const maxPort = 1<<16 - 1
 
 // parsePort validates a host:port address and returns its port.
-func checkAddress(address string) (int, error) {
+func parsePort(address string) (int, error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return 0, fmt.Errorf("%q is not host:port", address)
@@ -36,11 +36,11 @@ func checkAddress(address string) (int, error) {
 
 // listen opens a TCP listener at address. For error messages, flag names the flag that set the
 // address, and component names the part of the program that needs it.
-func listen(flag, user, address string) (net.Listener, error) {
+func listen(flag, component, address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if errno.Is(err, syscall.EADDRINUSE) {
 		_, port, _ := net.SplitHostPort(address)
-		return nil, fmt.Errorf("%s: %s needs port %s, which is in use; choose another %s, or port 0", flag, user, port, flag)
+		return nil, fmt.Errorf("%s: %s needs port %s, which is in use; choose another %s, or port 0", flag, component, port, flag)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", flag, err)
@@ -49,7 +49,7 @@ func listen(flag, user, address string) (net.Listener, error) {
 }
 
 // splitList splits s at commas and spaces, and leaves out empty parts.
-func list(s string) []string {
+func splitList(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
@@ -80,11 +80,11 @@ func checkCluster(c cluster.Config) error {
 	if errors.Is(err, errNoNetwork) {
 		return nil
 	}
-	return usageError{errors.New(replaceFields(err.Error()))}
+	return usageError{errors.New(fieldsToFlags(err.Error()))}
 }
 
 // fieldsToFlags rewrites an error text of cluster.Start to name flags instead of Config fields.
-func replaceFields(text string) string {
+func fieldsToFlags(text string) string {
 	return strings.NewReplacer(
 		"cluster: Config.Name:", "-name:",
 		"cluster: Config.Cluster:", "-cluster:",

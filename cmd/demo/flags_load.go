@@ -20,7 +20,7 @@ Flags:
 `
 
 // tryURL is the default of -route. The route accepts any limit for any key.
-const tryURL = "/try?limit=" + load.LimitMark + "&key=" + load.KeyMark
+const tryURL = "/try?limit=" + load.LimitPlaceholder + "&key=" + load.KeyPlaceholder
 
 // runLoad runs "demo load".
 func runLoad(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -35,11 +35,11 @@ func parseLoad(args []string, stdout io.Writer) (c load.Config, err error) {
 	fs := flag.NewFlagSet("demo load", flag.ContinueOnError)
 	target := fs.String("target", "http://127.0.0.1:8080", "`url` of the server: scheme, host and port")
 	fs.IntVar(&c.Rate, "rate", 200, "requests per second; a request doesn't wait for earlier answers")
-	fs.IntVar(&c.Keys, "keys", 1, "number of keys: user-1, user-2 and so on replace "+load.KeyMark+" in -route")
+	fs.IntVar(&c.Keys, "keys", 1, "number of keys: user-1, user-2 and so on replace "+load.KeyPlaceholder+" in -route")
 	fs.Float64Var(&c.Skew, "skew", 0, "how uneven the keys are: the requests for the k-th key are proportional to 1/k^skew")
 	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "how long to send; after Ctrl-C the summary appears at once")
 	fs.StringVar(&c.Route, "route", "", "`path` and query of the requests (default "+tryURL+")")
-	fs.StringVar(&c.Text, "limit", "", "the `limit` of each key, as in 20/second burst 40 (default the RateLimit-Policy of the answers, or 10/second without -route)")
+	fs.StringVar(&c.LimitText, "limit", "", "the `limit` of each key, as in 20/second burst 40 (default the RateLimit-Policy of the answers, or 10/second without -route)")
 	fs.BoolVar(&c.JSON, "json", false, "write the summary as JSON")
 	fs.BoolVar(&c.AnyHost, "any-host", false, "allow requests to other hosts")
 	if err := parse(fs, args, stdout, loadUsage); err != nil {
@@ -53,8 +53,8 @@ func parseLoad(args []string, stdout io.Writer) (c load.Config, err error) {
 	}
 	if c.Route == "" {
 		c.Route = tryURL
-		if c.Text == "" {
-			c.Text = "10/second"
+		if c.LimitText == "" {
+			c.LimitText = "10/second"
 		}
 	}
 	return c, checkRoute(&c)
@@ -70,7 +70,7 @@ func parseTarget(text string, anyHost bool) (*url.URL, error) {
 		return nil, usagef("-target %s is another host; use -any-host if you are allowed to test that host", u.Hostname())
 	}
 	if _, port, err := net.SplitHostPort(u.Host); err == nil {
-		if _, err := checkAddress(net.JoinHostPort(u.Hostname(), port)); err != nil {
+		if _, err := parsePort(net.JoinHostPort(u.Hostname(), port)); err != nil {
 			return nil, usagef("-target: %w", err)
 		}
 	}
@@ -83,14 +83,14 @@ func checkRoute(c *load.Config) (err error) {
 	switch {
 	case !strings.HasPrefix(c.Route, "/"):
 		return usagef("-route %q doesn't begin with a slash", c.Route)
-	case c.Keys > 1 && !strings.Contains(c.Route, load.KeyMark):
-		return usagef("-keys %d: -route has no %s, so all requests have the same key", c.Keys, load.KeyMark)
-	case c.Text == "" && strings.Contains(c.Route, load.LimitMark):
-		return usagef("-route has %s; set -limit as well", load.LimitMark)
-	case c.Text == "":
+	case c.Keys > 1 && !strings.Contains(c.Route, load.KeyPlaceholder):
+		return usagef("-keys %d: -route has no %s, so all requests have the same key", c.Keys, load.KeyPlaceholder)
+	case c.LimitText == "" && strings.Contains(c.Route, load.LimitPlaceholder):
+		return usagef("-route has %s; set -limit as well", load.LimitPlaceholder)
+	case c.LimitText == "":
 		return nil
 	}
-	if c.Limits, err = bucket.ParseLimits(c.Text); err != nil {
+	if c.Limits, err = bucket.ParseLimits(c.LimitText); err != nil {
 		return usagef("-limit: %w", err)
 	}
 	if _, err := load.Bounds(c.Limits); err != nil {

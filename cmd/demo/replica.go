@@ -92,7 +92,7 @@ func (r *replica) waitReady(ctx context.Context) error { return r.node.WaitReady
 
 func (r *replica) printReady(w io.Writer) {
 	s := r.node.Status()
-	fmt.Fprintf(w, "ready: %s, owns %d of 1024 partitions\n", count(len(s.Members), "replica"), s.Ownership.Owned)
+	fmt.Fprintf(w, "ready: %s, owns %d of 1024 partitions\n", pluralize(len(s.Members), "replica"), s.Ownership.Owned)
 }
 
 // close shuts the replica down in three steps. It reports not ready and lingers, so that load
@@ -131,7 +131,7 @@ func (r *replica) release() {
 }
 
 // pluralize formats a count with its noun, as in "1 replica" or "3 replicas".
-func count(n int, noun string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

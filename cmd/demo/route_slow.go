@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	defaultDuration = 500 * time.Millisecond // used if the ms parameter is missing
-	maxDuration     = 10 * time.Second
+	defaultSlowDuration = 500 * time.Millisecond // used if the ms parameter is missing
+	maxSlowDuration     = 10 * time.Second
 )
 
 // slowHandler serves /slow, which answers after the number of milliseconds in the ms parameter.
-func slow(limits *httpmw.Limits) http.Handler {
+func slowHandler(limits *httpmw.Limits) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		query, err := url.ParseQuery(r.URL.RawQuery)
 		if err != nil {
@@ -38,7 +38,7 @@ func slow(limits *httpmw.Limits) http.Handler {
 
 // userKey keys requests by their user parameter, or by client if the parameter is missing. A real
 // service must not trust such a parameter.
-func user(client httpmw.Key) httpmw.KeyFunc {
+func userKey(client httpmw.Key) httpmw.KeyFunc {
 	return func(r *http.Request) (string, error) {
 		if name := r.URL.Query().Get("user"); name != "" {
 			return "user " + name, nil // the prefix avoids collisions with IP addresses
@@ -50,11 +50,11 @@ func user(client httpmw.Key) httpmw.KeyFunc {
 func parseDuration(form url.Values) (time.Duration, error) {
 	text := form.Get("ms")
 	if text == "" {
-		return defaultDuration, nil
+		return defaultSlowDuration, nil
 	}
 	ms, err := strconv.ParseUint(text, 10, 16)
-	if d := time.Duration(ms) * time.Millisecond; err == nil && d <= maxDuration {
+	if d := time.Duration(ms) * time.Millisecond; err == nil && d <= maxSlowDuration {
 		return d, nil
 	}
-	return 0, fmt.Errorf("ms: %q is not a whole number of milliseconds from 0 to %d", text, maxDuration.Milliseconds())
+	return 0, fmt.Errorf("ms: %q is not a whole number of milliseconds from 0 to %d", text, maxSlowDuration.Milliseconds())
 }

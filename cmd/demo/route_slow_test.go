@@ -111,7 +111,7 @@ func TestSlowParameters(t *testing.T) {
 
 func TestParseDuration(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]time.Duration{"": defaultDuration, "0": 0, "10000": maxDuration} {
+	for text, want := range map[string]time.Duration{"": defaultSlowDuration, "0": 0, "10000": maxSlowDuration} {
 		if got, err := parseDuration(url.Values{"ms": {text}}); got != want || err != nil {
 			t.Errorf("parseDuration(%q) = %v, %v; want %v", text, got, err, want)
 		}
@@ -135,7 +135,7 @@ func TestSleep(t *testing.T) {
 // The keys of users and addresses differ, even if a user is named like an address.
 func TestUser(t *testing.T) {
 	t.Parallel()
-	key := user(httpmw.ClientIP())
+	key := userKey(httpmw.ClientIP())
 	keys := map[string]string{}
 	for _, query := range []string{"", "?user=alice", "?user=192.0.2.1", "?user=user+alice"} {
 		k, err := key(httptest.NewRequest("GET", "/slow"+query, nil)) // from 192.0.2.1

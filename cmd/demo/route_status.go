@@ -25,7 +25,7 @@ type clusterMember struct {
 	Partitions int    `json:"partitions"` // number of partitions assigned to the member
 }
 
-func members(node *cluster.Node) http.HandlerFunc {
+func membersHandler(node *cluster.Node) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		view := clusterView{Table: fmt.Sprintf("%016x", node.Status().TableHash)}
 		for _, m := range node.Status().Members {
@@ -38,7 +38,7 @@ func members(node *cluster.Node) http.HandlerFunc {
 
 // metricsHandler serves /metrics. Each replica gets its own registry, because one process can run
 // several replicas.
-func metrics(node *cluster.Node) http.Handler {
+func metricsHandler(node *cluster.Node) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prom.New(node))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})

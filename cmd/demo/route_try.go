@@ -17,7 +17,7 @@ import (
 //	key    default "demo"
 //	cost   in tokens, default 1; 0 charges nothing
 //	ms     the duration of the request under a concurrency limit, default 500
-type try struct{ node *cluster.Node }
+type tryHandler struct{ node *cluster.Node }
 
 // decision is a bucket.Decision as JSON. Times are in seconds.
 type decision struct {
@@ -33,7 +33,7 @@ type decision struct {
 }
 
 // ServeHTTP implements http.Handler.
-func (t try) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (t tryHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f, err := parseTry(w, r)
 	if err != nil {
 		writeProblem(w, http.StatusBadRequest, err.Error())
@@ -71,7 +71,7 @@ func (t try) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // decide charges tokens, or takes a slot until release is called.
-func (t try) decide(ctx context.Context, f tryForm) (release func(), d bucket.Decision, err error) {
+func (t tryHandler) decide(ctx context.Context, f tryForm) (release func(), d bucket.Decision, err error) {
 	if _, concurrent := f.rule.Concurrent(); concurrent {
 		return t.node.Acquire(ctx, f.rule, f.key)
 	}

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	defaultKey  = "demo"
-	maxForm     = 64 << 10 // bytes
-	maxRuleName = 200
+	defaultKey     = "demo"
+	maxFormSize    = 64 << 10 // bytes
+	maxRuleNameLen = 200
 )
 
 // tryForm holds the parameters of /try.
@@ -31,7 +31,7 @@ type tryForm struct {
 // parseTry reads the parameters. An error begins with the name of the parameter.
 func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, ";", "%3B") // net/url rejects semicolons, and rules have them
-	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormSize)
 	if err := r.ParseForm(); err != nil {
 		return tryForm{}, fmt.Errorf("the query or the form can't be read: %w", err)
 	}
@@ -64,7 +64,7 @@ func tryRule(text string) (*bucket.Rule, error) {
 		return nil, errors.New(strings.ReplaceAll(err.Error(), `bucket: rule "`+prefix+`": `, ""))
 	}
 	name := strings.TrimPrefix(r.String(), prefix+": ")
-	if len(name) > maxRuleName || strings.Contains(name, "@") {
+	if len(name) > maxRuleNameLen || strings.Contains(name, "@") {
 		sum := sha256.Sum256([]byte(name))
 		name = hex.EncodeToString(sum[:])
 	}

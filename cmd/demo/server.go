@@ -14,7 +14,7 @@ import (
 
 // drainTimeout limits the wait for running requests at shutdown. It also covers the 5 s that
 // net/http waits for a new connection's first request.
-const drainTimeout = maxDuration + time.Second
+const drainTimeout = maxSlowDuration + time.Second
 
 // server is an HTTP server with one listener.
 type server struct {

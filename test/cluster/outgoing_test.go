@@ -29,7 +29,7 @@ const (
 	// inFlight is the longest time from a refusal to the arrival of the last request that was in
 	// flight: the refusal travels to a replica, the block to the owner, the last turn to another
 	// replica, and its request to the provider.
-	underWay = 4 * sim.Latency
+	inFlight = 4 * sim.Latency
 )
 
 func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -43,7 +43,7 @@ func (p *provider) answer(path string, now time.Time) *http.Response {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, refused := range p.refused[path] {
-		if since := now.Sub(refused); since > underWay && since < providerPause {
+		if since := now.Sub(refused); since > inFlight && since < providerPause {
 			p.late = append(p.late, since)
 		}
 	}

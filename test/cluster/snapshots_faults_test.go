@@ -332,15 +332,15 @@ func TestSecondProcessDeletesNothingThatACrashNeeds(t *testing.T) {
 // All replicas crash just after such a scan.
 func TestSplitWithOneStorageLosesNoChanges(t *testing.T) {
 	sim.Long(t)
-	for _, look := range []time.Duration{2 * time.Minute, 3 * time.Minute, 4 * time.Minute} {
-		t.Run(look.String(), func(t *testing.T) {
+	for _, scanAt := range []time.Duration{2 * time.Minute, 3 * time.Minute, 4 * time.Minute} {
+		t.Run(scanAt.String(), func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				v := &volumes{Cluster: s, shared: newDisk(), mounts: map[*sim.Replica]*slowMount{}}
 				v.start()
 				s.Settle()
 				chargeManyKeys(s.Any(), monthly)
 				v.start()
-				crash := time.Now().Add(look + 1500*time.Millisecond)
+				crash := time.Now().Add(scanAt + 1500*time.Millisecond)
 				s.Settle()
 				time.Sleep(maxSaveDelay)
 				s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))

@@ -27,7 +27,7 @@ import (
 // inFlight is the longest time from a refusal to the arrival of the last request that was in
 // flight: the refusal travels to a replica, the block to the owner, the last turn to another
 // replica, and its request to the provider.
-const underWay = 4 * sim.Latency
+const inFlight = 4 * sim.Latency
 
 // provider is an http.RoundTripper that stands for an API. During an outage it refuses all
 // requests.
@@ -85,11 +85,11 @@ func (p *provider) check(t *testing.T, interval time.Duration) {
 	if len(p.refused) == 0 || p.accepted[len(p.accepted)-1].Before(p.until) {
 		t.Fatalf("the load doesn't span the outage: %d requests were refused", len(p.refused))
 	}
-	if late := p.refused[len(p.refused)-1].Sub(p.refused[0]); late > underWay {
+	if late := p.refused[len(p.refused)-1].Sub(p.refused[0]); late > inFlight {
 		t.Errorf("%d requests were refused, the last one %v after the pause began", len(p.refused), late)
 	}
 	for i := 1; i < len(p.accepted); i++ {
-		if gap := p.accepted[i].Sub(p.accepted[i-1]); gap < interval-underWay {
+		if gap := p.accepted[i].Sub(p.accepted[i-1]); gap < interval-inFlight {
 			t.Errorf("requests %d and %d were %v apart, want %v", i, i+1, gap, interval)
 		}
 	}

@@ -40,15 +40,15 @@ func must(t *testing.T, err error) {
 }
 
 // snippet returns a block of code in a language from a page of the docs. index starts at 0.
-func snippet(t *testing.T, page, language string, place int) string {
+func snippet(t *testing.T, page, language string, index int) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, "docs", page))
 	must(t, err)
 	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllSubmatch(text, -1)
-	if place >= len(blocks) {
+	if index >= len(blocks) {
 		t.Fatalf("%s has only %d blocks of %s", page, len(blocks), language)
 	}
-	return string(blocks[place][1])
+	return string(blocks[index][1])
 }
 
 func write(t *testing.T, dir, name, text string) (path string) {

@@ -21,7 +21,7 @@ import (
 type proxy struct {
 	name string
 	// command writes the configuration. fill returns a snippet with the addresses of the test.
-	command func(t *testing.T, dir string, hasLogin bool, fill func(language string, place int) string) []string
+	command func(t *testing.T, dir string, hasLogin bool, fill func(language string, index int) string) []string
 }
 
 var proxies = []proxy{{"nginx", nginx}, {"Caddy", caddy}, {"Traefik", traefik}}
@@ -82,8 +82,8 @@ func traefikCommand(t *testing.T, dir string, files ...string) []string {
 func (p proxy) start(t *testing.T, hasLogin bool, replacements ...string) (url string) {
 	t.Helper()
 	return startProxy(t, replacements, func(dir string, replace func(string) string) []string {
-		return p.command(t, dir, hasLogin, func(language string, place int) string {
-			return replace(snippet(t, "proxies.md", language, place))
+		return p.command(t, dir, hasLogin, func(language string, index int) string {
+			return replace(snippet(t, "proxies.md", language, index))
 		})
 	})
 }

@@ -147,8 +147,8 @@ func readSite(t *testing.T, name string) string {
 }
 
 // snippetBefore returns the part of a snippet before its example of a site.
-func snippetBefore(t *testing.T, language string, place int, example string) string {
-	before, _, _ := strings.Cut(snippet(t, "proxies.md", language, place), example)
+func snippetBefore(t *testing.T, language string, index int, example string) string {
+	before, _, _ := strings.Cut(snippet(t, "proxies.md", language, index), example)
 	return before
 }
 

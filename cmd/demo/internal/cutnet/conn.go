@@ -15,24 +15,24 @@ type conn struct {
 	once   sync.Once
 	closed chan struct{}
 
-	underWay chan segment // delayed writes; nil if the Net simulates no latency
+	inFlight chan segment // delayed writes; nil if the Net simulates no latency
 
 	readMu sync.Mutex
 	unread []byte // bytes read from the socket but not yet returned by Read
 
-	mu       sync.Mutex
-	deadline time.Time     // read deadline
-	moved    chan struct{} // closed, and replaced, when the deadline changes
+	mu              sync.Mutex
+	deadline        time.Time     // read deadline
+	deadlineChanged chan struct{} // closed, and replaced, when the deadline changes
 }
 
 // newConn wraps c, and registers it so that Kill closes it.
 func (h *Host) newConn(c net.Conn) (net.Conn, error) {
-	if err := h.add(c); err != nil {
+	if err := h.track(c); err != nil {
 		return nil, err
 	}
-	wrapped := &conn{Conn: c, host: h, remote: c.RemoteAddr().String(), closed: make(chan struct{}), moved: make(chan struct{})}
+	wrapped := &conn{Conn: c, host: h, remote: c.RemoteAddr().String(), closed: make(chan struct{}), deadlineChanged: make(chan struct{})}
 	if h.net.roundTrip > 0 {
-		wrapped.underWay = make(chan segment, window)
+		wrapped.inFlight = make(chan segment, maxInFlight)
 		go wrapped.deliver()
 	}
 	return wrapped, nil
@@ -41,7 +41,7 @@ func (h *Host) newConn(c net.Conn) (net.Conn, error) {
 // Read implements net.Conn. During a split, it withholds received bytes, and even EOF, until the
 // split heals.
 func (c *conn) Read(b []byte) (int, error) {
-	defer c.host.hold()
+	defer c.host.waitForThaw()
 	c.readMu.Lock()
 	defer c.readMu.Unlock()
 	if len(c.unread) == 0 {
@@ -69,7 +69,7 @@ func (c *conn) waitForHeal(err error) error {
 			return err
 		}
 		c.mu.Lock()
-		deadline, moved := c.deadline, c.moved
+		deadline, moved := c.deadline, c.deadlineChanged
 		c.mu.Unlock()
 		var expired <-chan time.Time
 		if !deadline.IsZero() {
@@ -90,32 +90,32 @@ func (c *conn) waitForHeal(err error) error {
 
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error {
-	c.moveDeadline(t)
+	c.recordReadDeadline(t)
 	return c.Conn.SetDeadline(t)
 }
 
 // SetReadDeadline implements net.Conn.
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.moveDeadline(t)
+	c.recordReadDeadline(t)
 	return c.Conn.SetReadDeadline(t)
 }
 
-func (c *conn) moveDeadline(t time.Time) {
+func (c *conn) recordReadDeadline(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.deadline = t
-	close(c.moved)
-	c.moved = make(chan struct{})
+	close(c.deadlineChanged)
+	c.deadlineChanged = make(chan struct{})
 }
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	c.host.hold() // a frozen node's timers still fire, and may call Close
+	c.host.waitForThaw() // a frozen node's timers still fire, and may call Close
 	c.once.Do(func() {
 		close(c.closed)
-		c.host.remove(c.Conn)
+		c.host.untrack(c.Conn)
 	})
-	if c.underWay != nil {
+	if c.inFlight != nil {
 		return c.Conn.SetReadDeadline(time.Now()) // deliver closes the socket
 	}
 	return c.Conn.Close()

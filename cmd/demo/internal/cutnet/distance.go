@@ -24,16 +24,16 @@ type segment struct {
 }
 
 // maxInFlight is the maximum number of delayed segments per connection.
-const window = 1024
+const maxInFlight = 1024
 
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (int, error) {
-	c.host.hold()
-	if c.underWay == nil {
+	c.host.waitForThaw()
+	if c.inFlight == nil {
 		return c.Conn.Write(b)
 	}
 	select {
-	case c.underWay <- segment{bytes.Clone(b), time.Now().Add(c.host.net.delay(c.host.name, c.remote))}:
+	case c.inFlight <- segment{bytes.Clone(b), time.Now().Add(c.host.net.delay(c.host.name, c.remote))}:
 		return len(b), nil
 	case <-c.closed:
 		return 0, net.ErrClosed
@@ -45,11 +45,11 @@ func (c *conn) Write(b []byte) (int, error) {
 func (c *conn) deliver() {
 	for {
 		select {
-		case s := <-c.underWay:
+		case s := <-c.inFlight:
 			time.Sleep(time.Until(s.due))
 			_, _ = c.Conn.Write(s.data) // the reader notices a broken connection
 		case <-c.closed:
-			if len(c.underWay) == 0 {
+			if len(c.inFlight) == 0 {
 				_ = c.Conn.Close()
 				return
 			}

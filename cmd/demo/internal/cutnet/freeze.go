@@ -15,7 +15,7 @@ func (h *Host) Thaw() {
 func (h *Host) IsFrozen() bool { return h.thawed.Load() != nil }
 
 // waitForThaw blocks while the host is frozen. Kill also unblocks it.
-func (h *Host) hold() {
+func (h *Host) waitForThaw() {
 	if thawed := h.thawed.Load(); thawed != nil {
 		select {
 		case <-*thawed:

@@ -47,7 +47,7 @@ func (h *Host) Kill() {
 
 // track registers a socket so that Kill closes it. If the host was already killed, track closes the
 // socket and returns an error.
-func (h *Host) add(s io.Closer) error {
+func (h *Host) track(s io.Closer) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.sockets == nil {
@@ -58,7 +58,7 @@ func (h *Host) add(s io.Closer) error {
 	return nil
 }
 
-func (h *Host) remove(s io.Closer) {
+func (h *Host) untrack(s io.Closer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.sockets, s)
@@ -70,7 +70,7 @@ func (h *Host) listen(bind string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := h.add(l); err != nil {
+	if err := h.track(l); err != nil {
 		return nil, err
 	}
 	h.net.setHost(l.Addr().String(), h.name)
@@ -80,7 +80,7 @@ func (h *Host) listen(bind string) (net.Listener, error) {
 // Dial implements cluster.Network. Dial to the other side of a split waits until the split or
 // ctx ends.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
-	h.hold()
+	h.waitForThaw()
 	for separated, changed := h.net.separated(h.name, address); separated; separated, changed = h.net.separated(h.name, address) {
 		select {
 		case <-changed:
@@ -112,7 +112,7 @@ type listener struct {
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		accepted, err := l.Listener.Accept()
-		l.host.hold()
+		l.host.waitForThaw()
 		if err != nil {
 			select {
 			case <-l.host.killed:
@@ -132,7 +132,7 @@ func (l *listener) Accept() (net.Conn, error) {
 func (l *listener) Close() error {
 	l.once.Do(func() {
 		close(l.closed)
-		l.host.remove(l.Listener)
+		l.host.untrack(l.Listener)
 	})
 	return l.Listener.Close()
 }

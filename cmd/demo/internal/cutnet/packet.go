@@ -18,7 +18,7 @@ func (h *Host) Open(bind string) (net.Listener, net.PacketConn, error) {
 		}
 		u, err := net.ListenPacket("udp", l.Addr().String())
 		if err == nil {
-			err = h.add(u)
+			err = h.track(u)
 		}
 		if err == nil {
 			return l, &packetConn{PacketConn: u, host: h, closed: make(chan struct{})}, nil
@@ -42,7 +42,7 @@ type packetConn struct {
 // must not notice the crash.
 func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	n, from, err := p.PacketConn.ReadFrom(b)
-	p.host.hold()
+	p.host.waitForThaw()
 	if errors.Is(err, net.ErrClosed) {
 		<-p.closed
 	}
@@ -51,7 +51,7 @@ func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 
 // WriteTo implements net.PacketConn. A packet that can't arrive is lost without an error.
 func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
-	p.host.hold()
+	p.host.waitForThaw()
 	select {
 	case <-p.host.killed:
 		return len(b), nil
@@ -72,7 +72,7 @@ func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 func (p *packetConn) Close() error {
 	p.once.Do(func() {
 		close(p.closed)
-		p.host.remove(p.PacketConn)
+		p.host.untrack(p.PacketConn)
 	})
 	return p.PacketConn.Close()
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // maxCommandSize is the maximum size of a command's body in bytes.
-const maxCommand = 4 << 10
+const maxCommandSize = 4 << 10
 
 // checkHost accepts requests only for localhost or an IP address. Another web site could point its
 // own domain at this host (DNS rebinding), and its scripts could then send commands.
@@ -52,7 +52,7 @@ func isLocal(r *http.Request) bool {
 
 // commandHandler returns a handler that runs a command. The command must come from this host and be
 // JSON. If a web page sent the command, the page must have the same origin.
-func command(run func(r *http.Request, body []byte) (any, error)) http.Handler {
+func commandHandler(run func(r *http.Request, body []byte) (any, error)) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLocal(r) {
 			writeError(w, http.StatusForbidden, "commands are accepted only from the host that runs the demo")
@@ -62,9 +62,9 @@ func command(run func(r *http.Request, body []byte) (any, error)) http.Handler {
 			writeError(w, http.StatusUnsupportedMediaType, "the Content-Type of a command must be application/json")
 			return
 		}
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxCommand))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxCommandSize))
 		if err != nil {
-			writeError(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a command must be at most %d bytes", maxCommand))
+			writeError(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a command must be at most %d bytes", maxCommandSize))
 			return
 		}
 		answer, err := run(r, body)

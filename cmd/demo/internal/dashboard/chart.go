@@ -6,7 +6,7 @@ import (
 )
 
 // maxChartPoints covers a little over a minute, at five updates per second.
-const chartLength = 64 * 5
+const maxChartPoints = 64 * 5
 
 // chart holds the points of the last minute, so that a newly opened page can show them. The zero
 // value is empty, and safe for concurrent use.
@@ -26,7 +26,7 @@ type point struct {
 }
 
 func (l *load) point(now time.Duration, replicas []replicaStatus) point {
-	p := point{Time: now.Milliseconds(), Began: l.began.Milliseconds(), Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.most(now)}
+	p := point{Time: now.Milliseconds(), Began: l.began.Milliseconds(), Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.maxAllowed(now)}
 	for number := range l.allowed {
 		if n := l.allowed[number].Load(); n > 0 {
 			p.Allowed[number] = n
@@ -49,7 +49,7 @@ func (c *chart) add(p point) {
 		c.points = nil
 	}
 	c.points = append(c.points, p)
-	if len(c.points) > chartLength {
+	if len(c.points) > maxChartPoints {
 		c.points = c.points[1:]
 	}
 }

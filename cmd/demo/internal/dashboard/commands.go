@@ -26,7 +26,7 @@ type result struct {
 
 // runExclusive calls run with commandMu held, so that commands run one at a time. After Close it
 // returns errClosed instead.
-func (d *Dashboard) exclusive(run func() (string, error)) (any, error) {
+func (d *Dashboard) runExclusive(run func() (string, error)) (any, error) {
 	d.commandMu.Lock()
 	defer d.commandMu.Unlock()
 	if d.closed {
@@ -38,14 +38,14 @@ func (d *Dashboard) exclusive(run func() (string, error)) (any, error) {
 
 // logEvent adds an event to the page's log and returns its text. Events of every kind but "effect"
 // also label the chart, so keep their texts short.
-func (d *Dashboard) event(kind, format string, args ...any) string {
+func (d *Dashboard) logEvent(kind, format string, args ...any) string {
 	text := fmt.Sprintf(format, args...)
 	d.events.add(d.now(), kind, text)
 	return text
 }
 
 // guarantee returns the guarantee that the current tally is checked against.
-func (d *Dashboard) guarantee() *guarantee { return d.load.Load().count.Load().guarantee }
+func (d *Dashboard) guarantee() *guarantee { return d.load.Load().tally.Load().guarantee }
 
 // start starts a new replica, or restarts a stopped or killed one.
 func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
@@ -53,15 +53,15 @@ func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
-	return d.exclusive(func() (string, error) {
+	return d.runExclusive(func() (string, error) {
 		name, err := d.cluster.Start(context.WithoutCancel(r.Context()), t.Name)
 		if err != nil {
 			return "", err
 		}
-		d.guarantee().replicasChanged(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
+		d.guarantee().recordMembershipChange(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
 		d.effects.expect(d.now(), name+" has joined",
 			func(o observation) bool { return o.has(name) && o.settled() })
-		return d.event("start", "%s starts", name), nil
+		return d.logEvent("start", "%s starts", name), nil
 	})
 }
 
@@ -70,14 +70,14 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
-	return d.exclusive(func() (string, error) {
+	return d.runExclusive(func() (string, error) {
 		if err := d.cluster.Stop(t.Name); err != nil {
 			return "", err
 		}
-		d.guarantee().replicasChanged(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
+		d.guarantee().recordMembershipChange(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
 		d.effects.expect(d.now(), t.Name+" has handed its counts over and left",
-			func(o observation) bool { return !o.has(t.Name) && !o.knows(t.Name) })
-		return d.event("stop", "%s stops", t.Name), nil
+			func(o observation) bool { return !o.has(t.Name) && !o.listsAsMember(t.Name) })
+		return d.logEvent("stop", "%s stops", t.Name), nil
 	})
 }
 
@@ -90,7 +90,7 @@ func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
-	return d.exclusive(func() (string, error) {
+	return d.runExclusive(func() (string, error) {
 		thaw, err := d.cluster.Freeze(t.Name)
 		if err != nil {
 			return "", err
@@ -106,10 +106,10 @@ func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 			})
 			thaw()
 			if isStillFrozen { // false if the replica was killed meanwhile
-				d.event("thaw", "%s runs again", t.Name)
+				d.logEvent("thaw", "%s runs again", t.Name)
 			}
 		})
-		return d.event("freeze", "%s frozen", t.Name), nil
+		return d.logEvent("freeze", "%s frozen", t.Name), nil
 	})
 }
 
@@ -118,7 +118,7 @@ func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
-	return d.exclusive(func() (string, error) { return d.crash(t.Name, []string{t.Name}) })
+	return d.runExclusive(func() (string, error) { return d.crash(t.Name, []string{t.Name}) })
 }
 
 // killZone kills the replicas of a zone at the same time. It skips replicas that are already
@@ -128,7 +128,7 @@ func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
-	return d.exclusive(func() (string, error) {
+	return d.runExclusive(func() (string, error) {
 		var names []string
 		for _, r := range d.cluster.Replicas() {
 			if r.Zone == t.Name && !r.Leaving {
@@ -153,34 +153,34 @@ func (d *Dashboard) crash(subject string, names []string) (string, error) {
 	if err := d.cluster.Kill(names...); err != nil {
 		return "", err
 	}
-	c := d.load.Load().count.Load()
-	c.guarantee.crashed(d.now(), c.allowed.Load(), promise.CopyDelay+lag)
-	c.guarantee.replicasChanged(promise.Facts{Starts: len(names), Vanished: len(names), Replicas: len(d.cluster.Replicas())})
+	t := d.load.Load().tally.Load()
+	t.guarantee.recordCrash(d.now(), t.allowed.Load(), promise.CopyDelay+lag)
+	t.guarantee.recordMembershipChange(promise.Facts{Starts: len(names), Vanished: len(names), Replicas: len(d.cluster.Replicas())})
 	d.effects.expect(d.now(), "the others have taken over from "+subject, func(o observation) bool {
-		forgotten, restarted := !slices.ContainsFunc(names, o.knows), slices.ContainsFunc(names, o.has)
+		forgotten, restarted := !slices.ContainsFunc(names, o.listsAsMember), slices.ContainsFunc(names, o.has)
 		return forgotten && (o.settled() || restarted)
 	})
-	return d.event("kill", "%s killed", subject), nil
+	return d.logEvent("kill", "%s killed", subject), nil
 }
 
 func (d *Dashboard) split(*http.Request, []byte) (any, error) {
-	return d.exclusive(func() (string, error) {
+	return d.runExclusive(func() (string, error) {
 		sides, err := d.cluster.Split()
 		if err != nil {
 			return "", err
 		}
-		d.guarantee().split(d.now())
+		d.guarantee().recordSplit(d.now())
 		d.effects.expect(d.now(), fmt.Sprintf("%s | %s: each side decides alone", strings.Join(sides[0], ", "), strings.Join(sides[1], ", ")),
-			func(o observation) bool { return o.split() && o.settled() })
-		return d.event("split", "network split"), nil
+			func(o observation) bool { return o.isSplit() && o.settled() })
+		return d.logEvent("split", "network split"), nil
 	})
 }
 
 func (d *Dashboard) heal(*http.Request, []byte) (any, error) {
-	return d.exclusive(func() (string, error) {
+	return d.runExclusive(func() (string, error) {
 		d.cluster.Heal()
-		d.guarantee().healed()
+		d.guarantee().recordHeal()
 		d.effects.expect(d.now(), "all replicas share the limit again", observation.united)
-		return d.event("heal", "split ended"), nil
+		return d.logEvent("heal", "split ended"), nil
 	})
 }

@@ -73,7 +73,7 @@ type Dashboard struct {
 	cluster  Cluster
 	handler  http.Handler
 	began    time.Time
-	latest   *latest
+	latest   *latestUpdate
 	events   events
 	effects  effects
 	statuses statuses
@@ -93,7 +93,7 @@ type Dashboard struct {
 
 // New returns a Dashboard that polls c until Close is called.
 func New(c Cluster) *Dashboard {
-	d := &Dashboard{cluster: c, began: time.Now(), latest: newLatest(), effects: newEffects(), statuses: statuses{}}
+	d := &Dashboard{cluster: c, began: time.Now(), latest: newLatestUpdate(), effects: newEffects(), statuses: statuses{}}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.handler = d.routes()
 	l, err := newLoad(nil, firstLoad, 0)
@@ -149,13 +149,13 @@ func (d *Dashboard) poll(last observation) observation {
 	replicas := d.cluster.Replicas()
 	d.replicas.Store(&replicas)
 	o := observe(replicas)
-	for _, text := range d.effects.arrived(o, d.now()) {
-		d.event("effect", "%s", text)
+	for _, text := range d.effects.takeCompleted(o, d.now()) {
+		d.logEvent("effect", "%s", text)
 	}
-	c := d.load.Load().count.Load()
-	c.guarantee.observe(d.now(), c.allowed.Load(), o.united())
-	if o.forced(last) {
-		c.guarantee.forced(d.now())
+	t := d.load.Load().tally.Load()
+	t.guarantee.observe(d.now(), t.allowed.Load(), o.united())
+	if o.hasTakeoverSince(last) {
+		t.guarantee.recordTakeover(d.now())
 	}
 	return o
 }

@@ -100,7 +100,7 @@ func TestCommands(t *testing.T) {
 			{"/api/load", "", 400, "can't be read"},
 			{"/api/load", `{"users":1,"rate":1,"limit":"x"}`, 400, "limit: "},
 			{"/api/count", "", 200, "the counters were reset"},
-			{"/api/load", strings.Repeat(" ", maxCommand+1), 413, "at most 4096 bytes"},
+			{"/api/load", strings.Repeat(" ", maxCommandSize+1), 413, "at most 4096 bytes"},
 			{"/api/nothing", "", 405, ""}, // GET has a route for all paths
 		} {
 			if status, body := post(d, tt.path, tt.body, nil); status != tt.status || !strings.Contains(body, tt.want) {
@@ -325,7 +325,7 @@ func TestSlowBrowser(t *testing.T) {
 		}
 		for i := range 20 {
 			time.Sleep(time.Second)
-			d.event("load", "line %d", i)
+			d.logEvent("load", "line %d", i)
 		}
 		time.Sleep(5 * time.Second)
 		d.Close()

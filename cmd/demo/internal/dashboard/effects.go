@@ -15,44 +15,44 @@ type effects struct {
 
 // effect is the expected outcome of a command, such as a replica having joined.
 type effect struct {
-	began   time.Duration // when the command ran
-	text    string
-	arrived func(observation) bool
+	began  time.Duration // when the command ran
+	text   string
+	isDone func(observation) bool
 }
 
 const (
-	maxEffects = 64          // new effects per poll; expect drops the rest
-	maxWait    = time.Minute // an effect that takes longer is never logged
+	maxEffects    = 64          // new effects per poll; expect drops the rest
+	effectTimeout = time.Minute // an effect that takes longer is never logged
 )
 
 func newEffects() effects { return effects{added: make(chan effect, maxEffects)} }
 
 // expect registers an effect, whose text is logged once isDone returns true. It doesn't block.
-func (e *effects) expect(now time.Duration, text string, arrived func(observation) bool) {
+func (e *effects) expect(now time.Duration, text string, isDone func(observation) bool) {
 	select {
-	case e.added <- effect{now, text, arrived}:
+	case e.added <- effect{now, text, isDone}:
 	default:
 	}
 }
 
 // takeCompleted removes the effects that o shows as done, and returns a log line with the text and
 // duration of each. It also drops effects older than effectTimeout.
-func (e *effects) arrived(o observation, now time.Duration) (texts []string) {
+func (e *effects) takeCompleted(o observation, now time.Duration) (texts []string) {
 	for len(e.added) > 0 {
 		e.waiting = append(e.waiting, <-e.added)
 	}
 	e.waiting = slices.DeleteFunc(e.waiting, func(f effect) bool {
-		if f.arrived(o) {
-			texts = append(texts, fmt.Sprintf("%s, after %s", f.text, short(now-f.began)))
+		if f.isDone(o) {
+			texts = append(texts, fmt.Sprintf("%s, after %s", f.text, formatDuration(now-f.began)))
 			return true
 		}
-		return now-f.began > maxWait
+		return now-f.began > effectTimeout
 	})
 	return texts
 }
 
 // formatDuration formats a duration as "250 ms" or "1.3 s".
-func short(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", max(d, pollInterval).Round(10*time.Millisecond).Milliseconds())
 	}

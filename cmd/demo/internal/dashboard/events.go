@@ -19,16 +19,16 @@ type event struct {
 
 // events holds the latest events. The zero value is empty, and safe for concurrent use.
 type events struct {
-	mu   sync.Mutex
-	list []event
-	last int64 // ID of the newest event
+	mu     sync.Mutex
+	list   []event
+	lastID int64 // ID of the newest event
 }
 
 func (e *events) add(at time.Duration, kind, text string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.last++
-	e.list = append(e.list, event{e.last, at.Milliseconds(), kind, text})
+	e.lastID++
+	e.list = append(e.list, event{e.lastID, at.Milliseconds(), kind, text})
 	if len(e.list) > maxEvents {
 		e.list = e.list[1:]
 	}
@@ -38,6 +38,6 @@ func (e *events) add(at time.Duration, kind, text string) {
 func (e *events) after(id int64) []event {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	newer := int(min(e.last-id, int64(len(e.list))))
+	newer := int(min(e.lastID-id, int64(len(e.list))))
 	return slices.Clone(e.list[len(e.list)-newer:])
 }

@@ -32,18 +32,18 @@ type guarantee struct {
 	lostCharges int64         // admissions just before crashes, which standbys may have missed
 	lastCrash   time.Duration // time of the latest crash, or 0
 
-	allowances int64 // overshoot permitted for the slack of replicas that started or stopped
+	slackBound int64 // overshoot permitted for the slack of replicas that started or stopped
 
-	whileOff int64 // requests admitted while the limit wasn't enforced
+	admittedWhileOff int64 // requests admitted while the limit wasn't enforced
 
-	silence       silence // the most recent silence
-	silentEarlier int64   // overshoot permitted by all earlier silences
+	silence           silence // the most recent silence
+	pastSilencesBound int64   // overshoot permitted by all earlier silences
 
-	splitsEarlier int64         // overshoot permitted by all earlier splits
-	splitCause    string        // cause of the latest split, as shown on the page
-	splitSince    time.Duration // start of the current split, or 0
-	splitTime     time.Duration // total duration of all earlier splits
-	connected     bool          // the network healed, though the replicas may not have merged yet
+	pastSplitsBound    int64         // overshoot permitted by all earlier splits
+	splitCause         string        // cause of the latest split, as shown on the page
+	splitSince         time.Duration // start of the current split, or 0
+	pastSplitsDuration time.Duration // total duration of all earlier splits
+	connected          bool          // the network healed, though the replicas may not have merged yet
 }
 
 // sample is the number of admitted requests at one time.
@@ -65,19 +65,19 @@ func newGuarantee(b loadtest.Bound, keys int) *guarantee {
 
 // boundFor returns the overshoot, summed over all keys, that is permitted if situation s lasts for
 // the given time.
-func (g *guarantee) over(s promise.Situation, lasted time.Duration) int64 {
+func (g *guarantee) boundFor(s promise.Situation, lasted time.Duration) int64 {
 	return g.keys * s.Over(promise.Facts{Limit: g.limit, Lasted: lasted, Replicas: MaxNumber})
 }
 
 // silenceBound returns the overshoot that the latest silence permits, which is at most the number
 // of requests admitted during that silence.
-func (g *guarantee) overInSilence() int64 {
-	return min(g.silence.admitted, g.over(promise.SilentOwner, g.silence.to-g.silence.from))
+func (g *guarantee) silenceBound() int64 {
+	return min(g.silence.admitted, g.boundFor(promise.SilentOwner, g.silence.to-g.silence.from))
 }
 
 // inherit carries an ongoing split and the time of the latest crash over from last, the guarantee
 // of the previous tally.
-func (g *guarantee) goOn(last *guarantee, now time.Duration) {
+func (g *guarantee) inherit(last *guarantee, now time.Duration) {
 	last.mu.Lock()
 	defer last.mu.Unlock()
 	g.lastCrash = last.lastCrash
@@ -97,15 +97,15 @@ func (g *guarantee) observe(now time.Duration, admitted int64, united bool) {
 	}
 	g.samples = append(g.samples, sample{now, admitted})
 	if g.splitSince != 0 && g.connected && united {
-		g.splitTime += now - g.splitSince
-		g.splitsEarlier += g.over(promise.Split, now-g.splitSince)
+		g.pastSplitsDuration += now - g.splitSince
+		g.pastSplitsBound += g.boundFor(promise.Split, now-g.splitSince)
 		g.splitSince = 0
 	}
 }
 
 // recordCrash records a crash. Requests admitted between now-lag and now may not have reached the
 // standby, so they count as lost.
-func (g *guarantee) crashed(now time.Duration, admitted int64, lag time.Duration) {
+func (g *guarantee) recordCrash(now time.Duration, admitted int64, lag time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	before := int64(0)
@@ -120,16 +120,16 @@ func (g *guarantee) crashed(now time.Duration, admitted int64, lag time.Duration
 
 // recordMembershipChange records that replicas started or stopped. The caller sets f.Starts and
 // f.Vanished, and sets f.Replicas to the cluster size before or after, whichever is smaller.
-func (g *guarantee) replicasChanged(f promise.Facts) {
+func (g *guarantee) recordMembershipChange(f promise.Facts) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f.Slack = g.slack
 	beyondSlack := promise.Slack.Over(f) - g.slack
-	g.allowances += g.keys * (beyondSlack + promise.Slack.Forgotten(f))
+	g.slackBound += g.keys * (beyondSlack + promise.Slack.Forgotten(f))
 }
 
 // recordSplit records the start of a network split.
-func (g *guarantee) split(now time.Duration) {
+func (g *guarantee) recordSplit(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.startSplit(now, "The network was split")
@@ -144,7 +144,7 @@ func (g *guarantee) startSplit(now time.Duration, cause string) {
 
 // recordHeal records the end of a network split. For the guarantee, the split ends when the
 // replicas are one cluster again.
-func (g *guarantee) healed() {
+func (g *guarantee) recordHeal() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.connected = true
@@ -152,7 +152,7 @@ func (g *guarantee) healed() {
 
 // recordTakeover records that a replica took partitions over from a silent owner. After a crash
 // this is normal. Otherwise the silent replica may still be an owner, as in a split.
-func (g *guarantee) forced(now time.Duration) {
+func (g *guarantee) recordTakeover(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if afterCrash := g.lastCrash > 0 && now-g.lastCrash < crashPeriod; !afterCrash && g.splitSince == 0 {
@@ -162,11 +162,11 @@ func (g *guarantee) forced(now time.Duration) {
 }
 
 // recordDegraded records a request that was admitted without its owner.
-func (g *guarantee) degraded(now time.Duration) {
+func (g *guarantee) recordDegraded(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if now-g.silence.to > silenceGap {
-		g.silentEarlier += g.overInSilence()
+		g.pastSilencesBound += g.silenceBound()
 		g.silence = silence{from: now}
 	}
 	g.silence.to = max(g.silence.to, now)
@@ -175,40 +175,40 @@ func (g *guarantee) degraded(now time.Duration) {
 
 // recordUnenforced records a request that passed only because an operator had switched the limit
 // off.
-func (g *guarantee) unenforced() {
+func (g *guarantee) recordUnenforced() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.whileOff++
+	g.admittedWhileOff++
 }
 
 // maxOvershoot returns how many requests may have been admitted over the limit so far, and the
 // reasons to show on the page.
-func (g *guarantee) most(now time.Duration) (most int64, reasons []string) {
+func (g *guarantee) maxOvershoot(now time.Duration) (most int64, reasons []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	add := func(n int64, reason string) {
 		most += n
 		reasons = append(reasons, reason)
 	}
-	if g.whileOff > 0 {
-		add(g.whileOff, "The kill switch turned the limits off. All requests pass until it ends.")
+	if g.admittedWhileOff > 0 {
+		add(g.admittedWhileOff, "The kill switch turned the limits off. All requests pass until it ends.")
 	}
-	inSplits, length := g.splitsEarlier, g.splitTime
+	inSplits, length := g.pastSplitsBound, g.pastSplitsDuration
 	if g.splitSince != 0 {
-		inSplits += g.over(promise.Split, now-g.splitSince)
+		inSplits += g.boundFor(promise.Split, now-g.splitSince)
 		length += now - g.splitSince
 	}
 	if inSplits > 0 {
-		add(inSplits, fmt.Sprintf("%s for %s, so two replicas could decide for the same user.", g.splitCause, short(length)))
+		add(inSplits, fmt.Sprintf("%s for %s, so two replicas could decide for the same user.", g.splitCause, formatDuration(length)))
 	}
 	if lost := promise.Crash.Forgotten(promise.Facts{Uncopied: g.lostCharges}); lost > 0 {
 		add(lost, "A killed replica can lose its most recent counts.")
 	}
-	if silent := g.silentEarlier + g.overInSilence(); silent > 0 {
+	if silent := g.pastSilencesBound + g.silenceBound(); silent > 0 {
 		add(silent, "While an owner didn't answer, other replicas decided in its place.")
 	}
-	if g.allowances > 0 {
-		add(g.allowances, "Replicas that started or stopped had their own share of the slack.")
+	if g.slackBound > 0 {
+		add(g.slackBound, "Replicas that started or stopped had their own share of the slack.")
 	}
 	return most, reasons
 }

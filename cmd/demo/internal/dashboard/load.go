@@ -26,11 +26,11 @@ type load struct {
 	ended   atomic.Bool
 	allowed [MaxNumber + 1]atomic.Int64 // allowed requests by replica number
 	denied  atomic.Int64
-	count   atomic.Pointer[count]
+	tally   atomic.Pointer[tally]
 }
 
 // tally holds the results since the user pressed "Count again", or since the start of the load.
-type count struct {
+type tally struct {
 	checker   *loadtest.Checker
 	guarantee *guarantee
 	latency   loadtest.Latency
@@ -55,50 +55,50 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 	for i := range f.Users {
 		l.users = append(l.users, "user-"+strconv.Itoa(i+1))
 	}
-	l.countFrom(last, now)
+	l.resetTally(last, now)
 	return l, nil
 }
 
 // resetTally starts a new tally, which inherits ongoing faults from last. last is the previous
 // load, l itself, or nil.
-func (l *load) countFrom(last *load, now time.Duration) {
-	c := &count{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
-	c.guarantee.slack = l.rule.Slack()
+func (l *load) resetTally(last *load, now time.Duration) {
+	t := &tally{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
+	t.guarantee.slack = l.rule.Slack()
 	if last != nil {
-		c.guarantee.goOn(last.count.Load().guarantee, now)
+		t.guarantee.inherit(last.tally.Load().guarantee, now)
 	}
-	l.count.Store(c)
+	l.tally.Store(t)
 }
 
 func (l *load) running() bool { return !l.ended.Load() }
 
 // sustainedRate returns the requests per second that the limit allows in the long run, summed over
 // all users.
-func (l *load) perSecond() float64 {
+func (l *load) sustainedRate() float64 {
 	return float64(len(l.users)) * float64(l.limit.Count) / l.limit.Per.Seconds()
 }
 
 // maxAllowed returns how many requests the limit allows from the start until now. If the users send
 // more than the limit allows in the long run, all requests pass until the bursts are used up.
-func (l *load) most(now time.Duration) float64 {
+func (l *load) maxAllowed(now time.Duration) float64 {
 	t := (now - l.began).Seconds()
 	sent := 1 + float64(l.form.Rate)*t
 	burst := float64(len(l.users)) * float64(l.limit.Capacity())
-	return max(l.perSecond()*t, min(sent, burst+l.perSecond()*t))
+	return max(l.sustainedRate()*t, min(sent, burst+l.sustainedRate()*t))
 }
 
 // runLoad sends the load until ctx is done. After each loadtest.MaxDuration the load ends if no
 // browser shows the page.
 func (d *Dashboard) runLoad(ctx context.Context, l *load) {
-	for goesOn := true; goesOn; goesOn = ctx.Err() == nil && d.goesOn(l) {
-		loadtest.Run(ctx, l.form.plan(), func(i int64, due time.Time) { d.request(l, i, due) })
+	for again := true; again; again = ctx.Err() == nil && d.continueIfWatched(l) {
+		loadtest.Run(ctx, l.form.plan(), func(i int64, due time.Time) { d.dispatch(l, i, due) })
 	}
 	l.ended.Store(true)
 }
 
 // continueIfWatched reports whether any browser has the page open. If none does, it marks the load
 // as ended.
-func (d *Dashboard) goesOn(l *load) bool {
+func (d *Dashboard) continueIfWatched(l *load) bool {
 	d.commandMu.Lock()
 	defer d.commandMu.Unlock()
 	watched := d.browsers.Load() > 0
@@ -107,7 +107,7 @@ func (d *Dashboard) goesOn(l *load) bool {
 }
 
 // dispatch sends request i to a replica that is ready. The users take turns.
-func (d *Dashboard) request(l *load, i int64, due time.Time) {
+func (d *Dashboard) dispatch(l *load, i int64, due time.Time) {
 	// Pick the replica by multiples of the golden ratio. Unlike round robin, this also spreads each
 	// single user's requests evenly.
 	_, fraction := math.Modf(float64(i) * math.Phi)
@@ -125,7 +125,7 @@ func (d *Dashboard) request(l *load, i int64, due time.Time) {
 
 // ask sends a request of a user to a replica, and counts the answer.
 func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
-	c := l.count.Load()
+	t := l.tally.Load()
 	asked := d.now()
 	decision, err := r.Node.Take(context.Background(), l.rule, l.users[user], 1)
 	answered := d.now()
@@ -134,16 +134,16 @@ func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
 		return
 	case decision.Allowed:
 		l.allowed[r.Number].Add(1)
-		c.allowed.Add(1)
+		t.allowed.Add(1)
 		if decision.WouldDeny || decision.Path == bucket.PathOff {
-			c.guarantee.unenforced()
+			t.guarantee.recordUnenforced()
 		}
-		c.checker.Admit(user, int64(asked), int64(answered))
+		t.checker.Admit(user, int64(asked), int64(answered))
 		if decision.Degraded {
-			c.guarantee.degraded(answered)
+			t.guarantee.recordDegraded(answered)
 		}
 	default:
 		l.denied.Add(1)
 	}
-	c.latency.Add(time.Since(due))
+	t.latency.Add(time.Since(due))
 }

@@ -7,8 +7,8 @@ import (
 
 // ensureLoad starts a load unless one is running. It reuses the settings of the previous load,
 // which are initially firstLoad.
-func (d *Dashboard) startFirstLoad() {
-	_, _ = d.exclusive(func() (string, error) {
+func (d *Dashboard) ensureLoad() {
+	_, _ = d.runExclusive(func() (string, error) {
 		last := d.load.Load()
 		if last.running() {
 			return "", nil
@@ -23,7 +23,7 @@ func (d *Dashboard) startLoad(_ *http.Request, body []byte) (any, error) {
 	if err := decode(body, &form); err != nil {
 		return nil, err
 	}
-	return d.exclusive(func() (string, error) { return "the load has started", d.replaceLoad(form) })
+	return d.runExclusive(func() (string, error) { return "the load has started", d.replaceLoad(form) })
 }
 
 // replaceLoad stops the current load and starts a new one. The caller must be inside runExclusive.
@@ -45,10 +45,10 @@ func (d *Dashboard) replaceLoad(form loadForm) error {
 }
 
 // resetCounts handles the button "Count again": it resets the tally while the load keeps running.
-func (d *Dashboard) countAgain(*http.Request, []byte) (any, error) {
-	return d.exclusive(func() (string, error) {
+func (d *Dashboard) resetCounts(*http.Request, []byte) (any, error) {
+	return d.runExclusive(func() (string, error) {
 		l := d.load.Load()
-		l.countFrom(l, d.now())
+		l.resetTally(l, d.now())
 		return "the counters were reset", nil
 	})
 }

@@ -19,34 +19,34 @@ func TestGuarantee(t *testing.T) {
 		reason string
 	}{
 		{"nothing", func(g *guarantee) {}, 0, ""},
-		{"a crash", func(g *guarantee) { g.crashed(5*second, 52, promise.CopyDelay) }, 52 - 40, "killed"},
-		{"a crash before a new standby had its copy", func(g *guarantee) { g.crashed(5*second, 52, 4*second) }, 52 - 10, "killed"},
-		{"a crash after a longer lag", func(g *guarantee) { g.crashed(5*second, 52, time.Minute) }, 52, "killed"},
-		{"a split that lasts", func(g *guarantee) { g.split(5 * second) }, 2 * (20 + 50), "split for 5.0 s"},
+		{"a crash", func(g *guarantee) { g.recordCrash(5*second, 52, promise.CopyDelay) }, 52 - 40, "killed"},
+		{"a crash before a new standby had its copy", func(g *guarantee) { g.recordCrash(5*second, 52, 4*second) }, 52 - 10, "killed"},
+		{"a crash after a longer lag", func(g *guarantee) { g.recordCrash(5*second, 52, time.Minute) }, 52, "killed"},
+		{"a split that lasts", func(g *guarantee) { g.recordSplit(5 * second) }, 2 * (20 + 50), "split for 5.0 s"},
 		{"a split that has ended", func(g *guarantee) {
-			g.split(2 * second)
-			g.split(3 * second) // no effect
+			g.recordSplit(2 * second)
+			g.recordSplit(3 * second) // no effect
 			g.observe(4*second, 0, true)
-			g.healed()
+			g.recordHeal()
 			g.observe(4*second, 0, false)
 			g.observe(5*second, 0, true)
 		}, 2 * (20 + 30), "split for 3.0 s"},
 		{"two splits", func(g *guarantee) {
 			for _, at := range []time.Duration{1, 4} {
-				g.split(at * second)
-				g.healed()
+				g.recordSplit(at * second)
+				g.recordHeal()
 				g.observe((at+1)*second, 0, true)
 			}
 		}, 2 * (40 + 20), "split for 2.0 s"},
-		{"a silent owner", func(g *guarantee) { g.forced(5 * second); g.observe(6*second, 0, true) }, 2 * (20 + 10), "silent for 1.0 s"},
-		{"a silent owner that has crashed", func(g *guarantee) { g.crashed(4*second, 33, promise.CopyDelay); g.forced(5 * second) }, 3, "killed"},
-		{"a silent owner on the other side of a split", func(g *guarantee) { g.split(10 * second); g.forced(10 * second) }, 2 * 20, "split"},
-		{"a degraded admission", func(g *guarantee) { g.degraded(second) }, 1, "in its place"},
-		{"a standby after a crash", func(g *guarantee) { g.crashed(second, 3, promise.CopyDelay); g.degraded(2 * second) }, 3 + 1, "in its place"},
+		{"a silent owner", func(g *guarantee) { g.recordTakeover(5 * second); g.observe(6*second, 0, true) }, 2 * (20 + 10), "silent for 1.0 s"},
+		{"a silent owner that has crashed", func(g *guarantee) { g.recordCrash(4*second, 33, promise.CopyDelay); g.recordTakeover(5 * second) }, 3, "killed"},
+		{"a silent owner on the other side of a split", func(g *guarantee) { g.recordSplit(10 * second); g.recordTakeover(10 * second) }, 2 * 20, "split"},
+		{"a degraded admission", func(g *guarantee) { g.recordDegraded(second) }, 1, "in its place"},
+		{"a standby after a crash", func(g *guarantee) { g.recordCrash(second, 3, promise.CopyDelay); g.recordDegraded(2 * second) }, 3 + 1, "in its place"},
 		{"two silences with more admissions than the table permits", func(g *guarantee) {
 			for _, at := range []time.Duration{2, 3, 7} {
 				for range 100 {
-					g.degraded(at * second)
+					g.recordDegraded(at * second)
 				}
 			}
 		}, 2*(MaxNumber+10) + 2*MaxNumber, "in its place"},
@@ -56,7 +56,7 @@ func TestGuarantee(t *testing.T) {
 			g.observe(time.Duration(i+1)*second, (i+1)*10, true)
 		}
 		tt.happen(g)
-		most, reasons := g.most(10 * second)
+		most, reasons := g.maxOvershoot(10 * second)
 		if most != tt.most || !strings.Contains(strings.Join(reasons, "; "), tt.reason) || (most == 0) != (reasons == nil) {
 			t.Errorf("%s: at most %d, %q; want %d, %q", tt.name, most, reasons, tt.most, tt.reason)
 		}
@@ -69,17 +69,17 @@ func TestGuaranteeGoesOn(t *testing.T) {
 	bound := loadtest.Bound{Count: 10, Per: second, Burst: 20}
 	last := newGuarantee(bound, 2)
 	last.observe(second, 10, true)
-	last.crashed(2*second, 30, promise.CopyDelay)
+	last.recordCrash(2*second, 30, promise.CopyDelay)
 	g := newGuarantee(bound, 2)
-	g.goOn(last, 3*second)
-	g.forced(4 * second)
-	if most, reasons := g.most(5 * second); most != 0 || reasons != nil {
+	g.inherit(last, 3*second)
+	g.recordTakeover(4 * second)
+	if most, reasons := g.maxOvershoot(5 * second); most != 0 || reasons != nil {
 		t.Errorf("bound after a crash = %d, %q; want 0 and no reasons", most, reasons)
 	}
-	last.split(5 * second)
+	last.recordSplit(5 * second)
 	g = newGuarantee(bound, 2)
-	g.goOn(last, 8*second)
-	if most, _ := g.most(10 * second); most != 2*(20+20) {
+	g.inherit(last, 8*second)
+	if most, _ := g.maxOvershoot(10 * second); most != 2*(20+20) {
 		t.Errorf("bound during a split = %d, want 80", most)
 	}
 }

@@ -9,10 +9,10 @@ import (
 )
 
 // observation is the state of all replicas at one time.
-type observation []observed
+type observation []replicaState
 
 // replicaState is the state of one replica.
-type observed struct {
+type replicaState struct {
 	Replica
 	metrics  cluster.Metrics
 	status   cluster.Status
@@ -21,7 +21,7 @@ type observed struct {
 
 func observe(replicas []Replica) (o observation) {
 	for _, r := range replicas {
-		one := observed{Replica: r, metrics: r.Node.Metrics(), status: r.Node.Status()}
+		one := replicaState{Replica: r, metrics: r.Node.Metrics(), status: r.Node.Status()}
 		for _, m := range one.status.Members {
 			if m.Self {
 				one.assigned = m.Partitions
@@ -54,33 +54,33 @@ func (o observation) settled() bool {
 }
 
 // united reports whether all replicas are one cluster and settled.
-func (o observation) united() bool { return !o.split() && o.settled() }
+func (o observation) united() bool { return !o.isSplit() && o.settled() }
 
 // isSplit reports whether the network is split.
-func (o observation) split() bool {
-	return slices.ContainsFunc(o, func(r observed) bool { return r.Side > 0 })
+func (o observation) isSplit() bool {
+	return slices.ContainsFunc(o, func(r replicaState) bool { return r.Side > 0 })
 }
 
 // has reports whether a replica with the name exists.
 func (o observation) has(name string) bool {
-	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Name == name })
+	return slices.ContainsFunc(o, func(r replicaState) bool { return r.status.Name == name })
 }
 
 // listsAsMember reports whether any other replica lists the named replica as a member.
-func (o observation) knows(name string) bool {
-	return slices.ContainsFunc(o, func(r observed) bool {
+func (o observation) listsAsMember(name string) bool {
+	return slices.ContainsFunc(o, func(r replicaState) bool {
 		return slices.ContainsFunc(r.status.Members, func(m cluster.Member) bool { return m.Name == name && !m.Self })
 	})
 }
 
 // hasTakeoverSince reports whether a replica has taken partitions over from a silent owner since
 // the last observation.
-func (o observation) forced(last observation) bool {
+func (o observation) hasTakeoverSince(last observation) bool {
 	before := map[*cluster.Node]int64{}
 	for _, r := range last {
 		before[r.Node] = r.status.Ownership.Forced
 	}
-	return slices.ContainsFunc(o, func(r observed) bool { return r.status.Ownership.Forced > before[r.Node] })
+	return slices.ContainsFunc(o, func(r replicaState) bool { return r.status.Ownership.Forced > before[r.Node] })
 }
 
 // shareWithoutWait returns the fraction of a rule's decisions that were made without asking another

@@ -17,7 +17,7 @@ func settledCluster() (o observation) {
 			s.Members = append(s.Members, cluster.Member{Name: member, Self: member == name})
 		}
 		r := Replica{Node: new(cluster.Node), Number: i + 1}
-		o = append(o, observed{Replica: r, metrics: cluster.Metrics{Members: 3}, status: s, assigned: s.Ownership.Owned})
+		o = append(o, replicaState{Replica: r, metrics: cluster.Metrics{Members: 3}, status: s, assigned: s.Ownership.Owned})
 	}
 	return o
 }
@@ -48,8 +48,8 @@ func TestSplitIsNotWhole(t *testing.T) {
 	o[2].Side, o[2].metrics.Members, o[2].status.Ownership.Owned, o[2].assigned = 1, 1, 1024, 1024
 	o[0].metrics.Members, o[1].metrics.Members = 2, 2
 	o[0].status.Ownership.Owned, o[0].assigned = 1024-341, 1024-341
-	if !o.settled() || !o.split() || o.united() {
-		t.Errorf("settled: %v, split: %v, whole: %v", o.settled(), o.split(), o.united())
+	if !o.settled() || !o.isSplit() || o.united() {
+		t.Errorf("settled: %v, split: %v, whole: %v", o.settled(), o.isSplit(), o.united())
 	}
 }
 
@@ -57,30 +57,30 @@ func TestForced(t *testing.T) {
 	last := settledCluster()
 	last[1].status.Ownership.Forced = 5
 	o := slices.Clone(last)
-	if o.forced(last) {
+	if o.hasTakeoverSince(last) {
 		t.Error("forced without a change")
 	}
 	o[1].status.Ownership.Forced = 6
-	if !o.forced(last) {
+	if !o.hasTakeoverSince(last) {
 		t.Error("hasTakeoverSince() = false, want true")
 	}
 }
 
 func TestEffects(t *testing.T) {
 	e := newEffects()
-	e.expect(time.Second, "removed", func(o observation) bool { return !o.knows("replica-3") })
+	e.expect(time.Second, "removed", func(o observation) bool { return !o.listsAsMember("replica-3") })
 	e.expect(time.Second, "never", func(o observation) bool { return o.has("replica-9") })
-	if got := e.arrived(settledCluster(), 2*time.Second); got != nil {
+	if got := e.takeCompleted(settledCluster(), 2*time.Second); got != nil {
 		t.Errorf("completed effects = %q, want none yet", got)
 	}
 	o := settledCluster()[:2]
 	for i := range o {
 		o[i].status.Members = o[i].status.Members[:2]
 	}
-	if got := e.arrived(o, 2300*time.Millisecond); !slices.Equal(got, []string{"removed, after 1.3 s"}) {
+	if got := e.takeCompleted(o, 2300*time.Millisecond); !slices.Equal(got, []string{"removed, after 1.3 s"}) {
 		t.Errorf("completed effects = %q, want only the removal, after 1.3 s", got)
 	}
-	if got := e.arrived(o, 2*time.Minute); got != nil || len(e.waiting) != 0 {
+	if got := e.takeCompleted(o, 2*time.Minute); got != nil || len(e.waiting) != 0 {
 		t.Errorf("%v, and %d effects are still expected", got, len(e.waiting))
 	}
 	for range 2 * maxEffects {

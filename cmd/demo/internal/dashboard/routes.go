@@ -18,17 +18,17 @@ func (d *Dashboard) routes() http.Handler {
 		panic(err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /", revalidated(http.FileServerFS(files)))
+	mux.Handle("GET /", noCache(http.FileServerFS(files)))
 	mux.HandleFunc("GET /api/stream", d.stream)
-	mux.Handle("POST /api/start", command(d.start))
-	mux.Handle("POST /api/stop", command(d.stop))
-	mux.Handle("POST /api/freeze", command(d.freeze))
-	mux.Handle("POST /api/kill", command(d.kill))
-	mux.Handle("POST /api/kill-zone", command(d.killZone))
-	mux.Handle("POST /api/split", command(d.split))
-	mux.Handle("POST /api/heal", command(d.heal))
-	mux.Handle("POST /api/load", command(d.startLoad))
-	mux.Handle("POST /api/count", command(d.countAgain))
+	mux.Handle("POST /api/start", commandHandler(d.start))
+	mux.Handle("POST /api/stop", commandHandler(d.stop))
+	mux.Handle("POST /api/freeze", commandHandler(d.freeze))
+	mux.Handle("POST /api/kill", commandHandler(d.kill))
+	mux.Handle("POST /api/kill-zone", commandHandler(d.killZone))
+	mux.Handle("POST /api/split", commandHandler(d.split))
+	mux.Handle("POST /api/heal", commandHandler(d.heal))
+	mux.Handle("POST /api/load", commandHandler(d.startLoad))
+	mux.Handle("POST /api/count", commandHandler(d.resetCounts))
 	return checkHost(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("X-Content-Type-Options", "nosniff")
@@ -43,7 +43,7 @@ func (d *Dashboard) routes() http.Handler {
 }
 
 // noCache makes browsers revalidate each file, because the files may change between builds.
-func revalidated(next http.Handler) http.Handler {
+func noCache(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-cache")
 		next.ServeHTTP(w, r)

@@ -22,9 +22,9 @@ func TestSlackWidensTheBound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := l.count.Load().guarantee
-		g.replicasChanged(promise.Facts{Starts: 1, Vanished: 1, Replicas: 2})
-		if most, _ := g.most(time.Second); l.rule.Slack() != tt.slack || l.bound.Burst != tt.burst || most != tt.afterCrash {
+		g := l.tally.Load().guarantee
+		g.recordMembershipChange(promise.Facts{Starts: 1, Vanished: 1, Replicas: 2})
+		if most, _ := g.maxOvershoot(time.Second); l.rule.Slack() != tt.slack || l.bound.Burst != tt.burst || most != tt.afterCrash {
 			t.Errorf("slack %d, burst %d, %d over after a crash; want %+v", l.rule.Slack(), l.bound.Burst, most, tt)
 		}
 	}
@@ -40,7 +40,9 @@ func TestLimitsWithoutSlack(t *testing.T) {
 }
 
 func TestShareWithoutWait(t *testing.T) {
-	replica := func(d ...cluster.DecisionCount) observed { return observed{metrics: cluster.Metrics{Decisions: d}} }
+	replica := func(d ...cluster.DecisionCount) replicaState {
+		return replicaState{metrics: cluster.Metrics{Decisions: d}}
+	}
 	o := observation{
 		replica(cluster.DecisionCount{Rule: "a", Path: bucket.PathLocal, Count: 1}, cluster.DecisionCount{Rule: "a", Path: bucket.PathSlack, Count: 3}),
 		replica(cluster.DecisionCount{Rule: "a", Path: bucket.PathCached, Count: 2}, cluster.DecisionCount{Rule: "a", Path: bucket.PathForwarded, Count: 2}),

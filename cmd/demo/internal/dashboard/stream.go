@@ -16,16 +16,16 @@ const (
 )
 
 // latestUpdate holds the most recent update as JSON, and wakes the streams when it changes.
-type latest struct {
+type latestUpdate struct {
 	mu      sync.Mutex
 	update  []byte
 	version int64
 	changed chan struct{} // closed, and replaced, at each new update
 }
 
-func newLatest() *latest { return &latest{changed: make(chan struct{})} }
+func newLatestUpdate() *latestUpdate { return &latestUpdate{changed: make(chan struct{})} }
 
-func (l *latest) set(update []byte) {
+func (l *latestUpdate) set(update []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.update = update
@@ -35,7 +35,7 @@ func (l *latest) set(update []byte) {
 }
 
 // get returns the last update with its version, and a channel that the next update closes.
-func (l *latest) get() (update []byte, version int64, changed <-chan struct{}) {
+func (l *latestUpdate) get() (update []byte, version int64, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.update, l.version, l.changed
@@ -51,7 +51,7 @@ func (d *Dashboard) stream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer d.browsers.Add(-1)
-	d.startFirstLoad()
+	d.ensureLoad()
 	s := sender{w: w, control: http.NewResponseController(w)}
 	_ = s.control.SetReadDeadline(time.Time{}) // the stream may last forever
 	w.Header().Set("Content-Type", "text/event-stream")

@@ -48,7 +48,7 @@ type statuses map[int]replicaStatus
 // publish sends an update to all browsers.
 func (d *Dashboard) publish(o observation) {
 	l := d.load.Load()
-	s := update{Time: d.now().Milliseconds(), Replicas: d.statuses.refresh(o), Split: o.split(), Load: l.status(o, d.now())}
+	s := update{Time: d.now().Milliseconds(), Replicas: d.statuses.refresh(o), Split: o.isSplit(), Load: l.status(o, d.now())}
 	if l.running() {
 		p := l.point(d.now(), s.Replicas)
 		d.chart.add(p)
@@ -79,7 +79,7 @@ func (s statuses) refresh(o observation) (all []replicaStatus) {
 	return all
 }
 
-func (r *observed) describe() replicaStatus {
+func (r *replicaState) describe() replicaStatus {
 	state := "joining"
 	switch {
 	case r.Leaving:
@@ -96,14 +96,14 @@ func (r *observed) describe() replicaStatus {
 }
 
 func (l *load) status(o observation, now time.Duration) loadStatus {
-	c := l.count.Load()
-	over := c.checker.Over() // read first, so that the bound covers every request counted here
-	bound, reasons := c.guarantee.most(now)
+	t := l.tally.Load()
+	over := t.checker.Over() // read first, so that the bound covers every request counted here
+	bound, reasons := t.guarantee.maxOvershoot(now)
 	return loadStatus{
-		loadForm: l.form, Number: l.number, PerSecond: l.perSecond(),
-		Allowed: c.allowed.Load(),
+		loadForm: l.form, Number: l.number, PerSecond: l.sustainedRate(),
+		Allowed: t.allowed.Load(),
 		Over:    over, Bound: bound, Reasons: reasons,
-		Median:      float64(c.latency.Quantile(500).Microseconds()) / 1000,
+		Median:      float64(t.latency.Quantile(500).Microseconds()) / 1000,
 		SlackTokens: l.rule.Slack(), NoWait: o.shareWithoutWait(l.rule.Name()),
 	}
 }

@@ -32,8 +32,8 @@ import (
 
 // Placeholders in Config.Route.
 const (
-	KeyMark   = "{key}"   // replaced by the key of the request
-	LimitMark = "{limit}" // replaced by Config.LimitText
+	KeyPlaceholder   = "{key}"   // replaced by the key of the request
+	LimitPlaceholder = "{limit}" // replaced by Config.LimitText
 )
 
 const (
@@ -50,12 +50,12 @@ var ErrUnchecked = errors.New("nothing was checked, because no answer has a Rate
 // Config describes a load.
 type Config struct {
 	loadtest.Plan
-	Target  *url.URL       // scheme and host
-	Route   string         // path and query, with placeholders
-	Limits  []bucket.Limit // limits per key; if nil, they are read from RateLimit-Policy
-	Text    string         // Limits as text; replaces LimitPlaceholder in Route
-	AnyHost bool           // allow targets other than this host
-	JSON    bool           // write the report as JSON
+	Target    *url.URL       // scheme and host
+	Route     string         // path and query, with placeholders
+	Limits    []bucket.Limit // limits per key; if nil, they are read from RateLimit-Policy
+	LimitText string         // Limits as text; replaces LimitPlaceholder in Route
+	AnyHost   bool           // allow targets other than this host
+	JSON      bool           // write the report as JSON
 }
 
 // Run sends the load. It writes one line per second to progress, and a final report to stdout, even
@@ -108,8 +108,8 @@ func run(ctx context.Context, c Config, client *http.Client, stdout, progress io
 func (c Config) urls() []string {
 	urls := make([]string, c.Keys)
 	for i := range urls {
-		route := strings.ReplaceAll(c.Route, KeyMark, url.QueryEscape(keyName(i)))
-		urls[i] = strings.TrimSuffix(c.Target.String(), "/") + strings.ReplaceAll(route, LimitMark, url.QueryEscape(c.Text))
+		route := strings.ReplaceAll(c.Route, KeyPlaceholder, url.QueryEscape(keyName(i)))
+		urls[i] = strings.TrimSuffix(c.Target.String(), "/") + strings.ReplaceAll(route, LimitPlaceholder, url.QueryEscape(c.LimitText))
 	}
 	return urls
 }

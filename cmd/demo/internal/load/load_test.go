@@ -111,8 +111,8 @@ func TestLimitKept(t *testing.T) {
 func TestLimitExceeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := config("/x?key={key}&limit={limit}", 100, 1, 2*time.Second)
-		c.Text = "5/second"
-		c.Limits, _ = bucket.ParseLimits(c.Text)
+		c.LimitText = "5/second"
+		c.Limits, _ = bucket.ParseLimits(c.LimitText)
 		s := newServer(t, "20/second")
 		r, _, err := send(t, t.Context(), c, s)
 		if want := r.Admitted - 15; !errors.Is(err, ErrOver) || *r.Over != want && *r.Over != want+1 {

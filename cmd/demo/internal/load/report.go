@@ -13,7 +13,7 @@ import (
 )
 
 // maxShownKeys limits the keys listed in the text report. The JSON report lists all keys.
-const shownKeys = 20
+const maxShownKeys = 20
 
 // report is the summary of a load.
 type report struct {
@@ -122,7 +122,7 @@ func (r *report) writeTable(b *strings.Builder) {
 	keys := slices.Clone(r.PerKey)
 	slices.SortStableFunc(keys, func(a, b keyReport) int { return int(*b.Over - *a.Over) })
 	for i, k := range keys {
-		if i == shownKeys {
+		if i == maxShownKeys {
 			fmt.Fprintf(b, "and %d more keys\n", len(keys)-i)
 			break
 		}

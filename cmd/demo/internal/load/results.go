@@ -36,7 +36,7 @@ func newResults(c Config) (*results, error) {
 	if c.Limits == nil {
 		return r, nil
 	}
-	return r, r.setLimits(c.Limits, c.Text)
+	return r, r.setLimits(c.Limits, c.LimitText)
 }
 
 // setLimits starts checking admissions against limits. The caller holds mu, or is the only user of
@@ -57,7 +57,7 @@ func (r *results) add(key int, asked, answered, latency time.Duration, a answer,
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.checker == nil && a.policy != "" {
-		r.policyErr = r.readPolicy(a.policy)
+		r.policyErr = r.applyPolicy(a.policy)
 	}
 	k := &r.keys[key]
 	k.answered++
@@ -67,7 +67,7 @@ func (r *results) add(key int, asked, answered, latency time.Duration, a answer,
 	}
 	switch {
 	case err != nil:
-		r.failures[reason(err)]++
+		r.failures[failureReason(err)]++
 	case a.status == 429:
 		k.denied++
 		r.total.denied++
@@ -83,7 +83,7 @@ func (r *results) add(key int, asked, answered, latency time.Duration, a answer,
 }
 
 // applyPolicy sets the limits from a RateLimit-Policy header. The caller holds mu.
-func (r *results) readPolicy(policy string) error {
+func (r *results) applyPolicy(policy string) error {
 	limits, err := parsePolicy(policy)
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func (r *results) readPolicy(policy string) error {
 
 // failureReason returns the text of an error without the URL, so that equal errors have equal
 // texts.
-func reason(err error) string {
+func failureReason(err error) string {
 	var u *url.Error
 	if errors.As(err, &u) {
 		if u.Timeout() {
