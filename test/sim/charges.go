@@ -55,7 +55,7 @@ func (t *trial) chargeOf(c *call) *charge {
 // isInDoubt reports whether a call was in flight during a fault, so that it may end up free,
 // charged twice, or without its refund. The budgets bound how many do.
 func (t *trial) isInDoubt(c *call) bool {
-	underWay := span{c.from, c.to + t.maxReportDelay()}
+	inFlight := span{c.from, c.to + t.maxReportDelay()}
 	switch {
 	case c.Degraded, c.settles != nil && t.isInDoubt(c.settles):
 		return true
@@ -63,9 +63,9 @@ func (t *trial) isInDoubt(c *call) bool {
 	case c.isExact() && c.length() <= t.setup.roundTrip():
 		return false // the owner has answered at once
 	case c.isExact():
-		underWay = c.span
+		inFlight = c.span
 	}
-	return t.isTouched(c, underWay)
+	return t.isTouched(c, inFlight)
 }
 
 // mostTokens returns the largest effect that a charge may have. That of a refund is negative.
