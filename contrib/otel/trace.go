@@ -20,6 +20,7 @@ import (
 //	shoal.owner        the replica that owns the key, if l is a *cluster.Node
 //	shoal.degraded     true for a decision without the owner of the key
 //	shoal.remaining    the tokens that are left
+//	shoal.by_slack     true instead of shoal.remaining, if slack has admitted the request
 //	shoal.retry_after  after a denial, the seconds until the request can pass
 //
 // A span shows its last decision. For TakeAll, a span shows the first denial, or else the last

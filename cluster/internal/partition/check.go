@@ -17,7 +17,7 @@ func (p *partition) check() error {
 		{"a current copy comes from an owner", p.freshness != current || !p.isBlank()},
 		{"a former owner doesn't decide by its buckets", p.freshness != current || !isOwner && !p.isSending()},
 		{"an owner has a position, and all its buckets", !isOwner || !p.isBlank() && !p.incomplete},
-		{"an owner has charged its own notes", !isOwner || p.ledger.IsEmpty()},
+		{"an owner has charged its own ledger entries", !isOwner || p.ledger.IsEmpty()},
 		{"an owner has merged its siblings", !isOwner || len(p.siblings) == 0},
 		{"an owner has no retired copy", !isOwner || p.retired == nil},
 		{"an owner waits for no confirmation", !isOwner || p.retention == released},

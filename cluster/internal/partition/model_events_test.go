@@ -239,7 +239,7 @@ func (s state) move(visit visit, i int) {
 			r.role, r.successor, r.stays = sending, int8(successor), m == give
 			visit(at(i, "sends the partition away", -1), s)
 		case crash:
-			s.doubtful |= s.underWay()
+			s.doubtful |= s.inFlight()
 			r.role = gone
 			visit(at(i, "crashes", -1), s)
 		case split:
@@ -341,9 +341,9 @@ func (s *state) standby(i int) int {
 	return replicas - 1
 }
 
-// underWay returns the operations without an answer, and those whose report may not be in a
+// inFlight returns the operations without an answer, and those whose report may not be in a
 // copy yet.
-func (s *state) underWay() (ids uint8) {
+func (s *state) inFlight() (ids uint8) {
 	for x := range operations {
 		if s.waits(x) {
 			ids |= 1 << x

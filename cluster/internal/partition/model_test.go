@@ -110,8 +110,8 @@ func TestEveryRuleIsNecessary(t *testing.T) {
 	}{
 		{"a copy replaces the buckets", &rules.overwrite, "silent, there and back"},
 		{"old copies are ignored", &rules.order, "all answer"},
-		{"own notes on top of a copy", &rules.onTop, "there, crash"},
-		{"own notes until a copy has them", &rules.until, "silent, leave"},
+		{"own ledger entries on top of a copy", &rules.onTop, "there, crash"},
+		{"own ledger entries until a copy has them", &rules.until, "silent, leave"},
 		{"reports", &rules.reports, "silent, there and back"},
 		{"a report is charged once", &rules.numbers, "silent, there and back"},
 		{"the numbers of reports move along", &rules.travel, "one request, silent, leave, forget"},

@@ -48,7 +48,7 @@ func (k key) charges() (charges []Span) {
 		}
 		if !r.Degraded {
 			charges = append(charges, r.Span)
-			if k.underWayInCrash(r) {
+			if k.inFlightInCrash(r) {
 				charges = append(charges, r.Span)
 			}
 			continue
@@ -70,7 +70,7 @@ func (k key) charges() (charges []Span) {
 	return charges
 }
 
-func (k key) underWayInCrash(r Request) bool {
+func (k key) inFlightInCrash(r Request) bool {
 	return slices.ContainsFunc(k.run.Faults, func(f Fault) bool {
 		return f.Situation == promise.Crash && r.touches(Span{f.From, f.From + maxMessageDelay})
 	})
