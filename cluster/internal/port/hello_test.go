@@ -61,7 +61,7 @@ func FuzzConnection(f *testing.F) {
 				_, _ = stranger.Write(sent)
 				_ = stranger.Close()
 			}()
-			if _, err := b.accept(&limitedConn{Conn: accepted, limit: new(connLimit)}); err == nil || strings.Contains(err.Error(), "panics") {
+			if _, err := b.accept(&limitedConn{Conn: accepted, limit: new(connLimit)}); err == nil || strings.Contains(err.Error(), "panicked") {
 				t.Errorf("accept(%x) = %v, want an error that isn't a panic", sent, err)
 			}
 			_ = accepted.Close()
