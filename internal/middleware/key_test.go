@@ -111,3 +111,15 @@ func TestWithMissing(t *testing.T) {
 		}
 	}
 }
+
+// Conflicting values must not let a client choose the fallback of FirstOf.
+func TestOnlyConflictingValuesAreAmbiguous(t *testing.T) {
+	key := func(values ...string) Key[call] {
+		return firstOf(Unambiguous(byUser, "user", func(call) []string { return values }), everybody)
+	}
+	wantKey(t, key(), call{}, "1:everybody")
+	wantKey(t, key("ann"), call{user: "ann"}, "0:ann")
+	wantKey(t, key("ann", "ann"), call{user: "ann"}, "0:ann")
+	wantError(t, key("ann", "ann", "bob"), call{user: "ann"}, ErrNoKey)
+	wantError(t, key("", "ann"), call{user: "ann"}, ErrNoKey)
+}
