@@ -20,9 +20,9 @@ const (
 	joining
 	// ready: the replica should receive traffic.
 	ready
-	// leaving: Close was called. The replica still decides, but Wait and AcquireWait fail, and
-	// slack admits nothing. The phase ends when all tokens admitted by slack are confirmed, all
-	// partitions are handed over, and the members know the new owners.
+	// leaving: Close was called. The replica still decides, but Wait and AcquireWait fail for
+	// enforced rules, and slack admits nothing. The phase ends when all tokens admitted by slack
+	// are confirmed, all partitions are handed over, and the members know the new owners.
 	leaving
 	// reporting: the replica reports the degraded charges that it made while leaving. The phase
 	// ends when all reports are delivered, and the members know that the replica is gone. Requests

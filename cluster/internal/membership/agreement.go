@@ -95,7 +95,7 @@ type handler struct {
 var errNotMember = errors.New("cluster: the sender is not a member")
 
 // awaitViewTimeout is how long a call from an unknown sender waits for gossip to report that
-// sender. It is shorter than the callers' timeouts.
+// sender. It is shorter than the timeout of calls about partitions; others may give up sooner.
 const awaitViewTimeout = 900 * time.Millisecond
 
 // Call answers a call of a member.

@@ -17,8 +17,8 @@ import (
 // With the default Config.Timeout, the probes detect a crash within 1.2 s (median), without false
 // alarms at up to 5 % packet loss. Faster probes declare busy replicas dead.
 //
-// An interval of 200 ms with 12 receivers sends as many messages as memberlist's default of 50 ms
-// with 3 receivers, spreads updates as fast, and wakes the process a quarter as often.
+// An interval of 200 ms with 12 receivers sends as many messages as one of 50 ms with memberlist's
+// default of 3 receivers, spreads updates as fast, and wakes the process a quarter as often.
 const (
 	minProbeTimeout, maxProbeTimeout = 100 * time.Millisecond, 500 * time.Millisecond
 	gossipInterval                   = 200 * time.Millisecond
