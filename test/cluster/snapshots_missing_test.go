@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -81,6 +82,23 @@ func TestIdleCloseSavesALostSecret(t *testing.T) {
 		r.MustTake(monthly, "alice", 60)
 		time.Sleep(maxSaveDelay)
 		d.lose("secret")
+		s.Leave(r)
+		wantLeft(s, startSaved(s, d), monthly, "alice", 40)
+	})
+}
+
+// In a deploy, the next process starts before the idle one has put its lost secret back.
+func TestFailedStartLeavesNoSecret(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		d := newDisk()
+		r := startSaved(s, d)
+		r.MustTake(monthly, "alice", 60)
+		time.Sleep(maxSaveDelay)
+		d.lose("secret")
+		if next, err := cluster.Start(s.Context(), cluster.Config{Snapshots: d}); err == nil {
+			_ = next.Close()
+			s.Fatal("Start() without the secret succeeded, want an error")
+		}
 		s.Leave(r)
 		wantLeft(s, startSaved(s, d), monthly, "alice", 40)
 	})

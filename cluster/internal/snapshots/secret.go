@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -27,4 +28,15 @@ func Secret(ctx context.Context, storage Storage, own []byte) ([]byte, error) {
 		return nil, err
 	}
 	return storage.Load(ctx, secretName) // another process may have saved at the same time
+}
+
+// DeleteSecret deletes the stored secret if it equals own. It is best effort, and ignores errors.
+func (s *Saver) DeleteSecret(ctx context.Context, own []byte) {
+	_, _ = callStorage(ctx, s, &s.deletes, secretName, func(ctx context.Context) (struct{}, error) {
+		secret, err := s.Storage.Load(ctx, secretName)
+		if err == nil && bytes.Equal(secret, own) {
+			err = s.Storage.Delete(ctx, secretName)
+		}
+		return struct{}{}, err
+	})
 }
