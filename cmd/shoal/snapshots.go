@@ -53,23 +53,24 @@ func clusterConfig(ctx context.Context) (config cluster.Config, release func(), 
 	return config, func() { _ = db.Close() }, nil
 }
 
-// looksLikeDatabase reports whether location is a URL, or a connection string of libpq or MySQL.
+// looksLikeDatabase reports whether location is a URL, a connection string of libpq or MySQL, or
+// begins with user:password@. A single letter before the colon is a Windows drive.
 func looksLikeDatabase(location string) bool {
-	return regexp.MustCompile(`://|^\w+=|@tcp\(`).MatchString(location)
+	return regexp.MustCompile(`://|^\w+=|@tcp\(|^\w\w+:.*@`).MatchString(location)
 }
 
 func parseDatabaseURL(location string) (*pgx.ConnConfig, error) {
 	u, err := url.Parse(location)
-	isPostgreSQL := err == nil && (u.Scheme == "postgres" || u.Scheme == "postgresql")
+	isPostgreSQL := err == nil && regexp.MustCompile(`(?i)^postgres(ql)?://`).MatchString(location)
 	// After an unescaped #, / or ? in a password, url and pgx disagree about the parts of the URL,
 	// or mistake the rest of the password for another part.
 	isAmbiguous := regexp.MustCompile(`#|://.*[/?].*@`).MatchString(location)
 	if !isPostgreSQL || isAmbiguous { // don't wrap errors from url or pgx, which could show the password
 		return nil, fmt.Errorf("%s is not a valid PostgreSQL URL; use a directory, or postgres://user:password@host/database with special characters percent-encoded", snapshotsVariable)
 	}
-	if !u.Query().Has("sslmode") { // by default, pgx would fall back to plain text
+	if u.Query().Get("sslmode") == "" { // by default, pgx would fall back to plain text
 		mode := "sslmode=" + cmp.Or(os.Getenv("PGSSLMODE"), "require")
-		u.RawQuery = strings.TrimSuffix(mode+"&"+u.RawQuery, "&")
+		u.RawQuery = strings.TrimPrefix(strings.TrimSuffix(u.RawQuery, "&")+"&"+mode, "&")
 	}
 	config, err := pgx.ParseConfig(u.String())
 	if err != nil {

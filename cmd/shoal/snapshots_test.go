@@ -18,6 +18,8 @@ func TestBadSnapshotSettings(t *testing.T) {
 		{"postgres://ann:?a/hunter2@db/app", "", "percent-encoded"},
 		{"postgres://ann:a@hunter2?b=c@db/app", "", "percent-encoded"},
 		{"postgres://ann@db/app?password=a#hunter2&sslmode=verify-full", "", "percent-encoded"},
+		{"postgres:/ann:hunter2@db/app", "", "not a valid PostgreSQL URL"},
+		{"ann:hunter2@db:5432/app", "", "not a valid PostgreSQL URL"},
 		{"host=db user=ann password=hunter2", "", "not a valid PostgreSQL URL"},
 		{"ann:hunter2@tcp(db)/app", "", "not a valid PostgreSQL URL"},
 		{"/var/lib/shoal", "api", "has no effect"},
@@ -44,7 +46,7 @@ func TestEncodedPassword(t *testing.T) {
 
 func TestDatabaseRequiresTLS(t *testing.T) {
 	t.Setenv("PGSSLMODE", "")
-	for query, want := range map[string]bool{"": true, "?application_name=shoal": true, "?sslmode=prefer": false, "?sslmode=disable": false} {
+	for query, want := range map[string]bool{"": true, "?application_name=shoal": true, "?sslmode=": true, "?sslmode=&application_name=shoal": true, "?sslmode=prefer": false, "?sslmode=disable": false} {
 		config, err := parseDatabaseURL("postgres://ann@db/app" + query)
 		if err != nil {
 			t.Fatal(err)
