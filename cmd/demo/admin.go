@@ -38,11 +38,12 @@ func newAdmin(node *cluster.Node, log *slog.Logger) (http.Handler, error) {
 	})
 }
 
-// withOwnCatalog returns a limiter whose rules stay off the admin page, because they are registered
-// in a separate catalog. The twenty rules of the tutorials would bury the rules that a visitor
-// looks for.
+// withOwnCatalog wraps node so that middleware registers its rules in a separate catalog, which the
+// admin page doesn't list. Otherwise the tutorials' twenty rules would clutter that page.
 func withOwnCatalog(node *cluster.Node) bucket.Limiter {
-	type limiter struct{ bucket.Limiter } // nested, so that the Catalog below shadows the node's
+	// Both the node and the new Catalog have the method that returns a catalog. Embed the node one
+	// level deeper, so that Go promotes the new Catalog's method.
+	type limiter struct{ bucket.Limiter }
 	return &struct {
 		limiter
 		catalog.Catalog[*bucket.Rule]

@@ -17,8 +17,8 @@ const (
 	// balancerName is the X-Served-By value of responses from the balancer itself.
 	balancerName  = "balancer"
 	dashboardPath = "/_shoal/"
-	// maxBody is the maximum size of a request body in bytes. It is small enough for a replica to
-	// drain the body before it answers, so the balancer always receives the answer.
+	// maxBodySize is the maximum size of a request body in bytes. A replica discards an unread body
+	// of this size instead of closing the connection, so the balancer always receives the response.
 	maxBody = 128 << 10
 )
 
@@ -37,7 +37,7 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 			r.Out.URL.Scheme = "http"
 			r.Out.URL.Host = "replica"             // roundRobin sets the address
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // pass on even an invalid query
-			r.SetXForwarded()                      // the client's X-Forwarded-* are already removed
+			r.SetXForwarded()                      // ReverseProxy removed the client's X-Forwarded-*
 			secret.sign(r.Out.Header)
 		},
 		Transport:    replicas,

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/credential"
 )
 
-// mysqlVariable is an environment variable with the same meaning as -mysql. All users of a host
-// can read command lines, but not the environment.
+// mysqlEnvVar names the environment variable that can replace -mysql. It keeps the password out of
+// the command line, which all users of a host can read.
 const mysqlVariable = "DEMO_MYSQL"
 
 func mysqlFlag(fs *flag.FlagSet) *string {

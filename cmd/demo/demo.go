@@ -24,17 +24,19 @@ import (
 
 // demoConfig holds the flags of "demo" without a subcommand.
 type demoConfig struct {
-	replicas       int
-	listen         string            // the balancer's address; unless its port is 0, replica i uses port+i
+	replicas int
+	// listen is the balancer's address. Replica i listens on its port plus i, or on an ephemeral
+	// port if the port is 0.
+	listen         string
 	fallbackListen string            // address to use if listen is unavailable; "" if -listen was given
-	mysql          credential.Secret // data source name; zero for the built-in table of continents
+	mysql          credential.Secret // database that lists the continents (a DSN), if any
 	distance       time.Duration     // the round trip between the zones
 	timeout        time.Duration     // cluster.Config.RequestTimeout
 	log            *slog.Logger
 }
 
-// defaultTimeout is longer than the default of package cluster, because all replicas share one
-// machine. A busy replica must not look like a crashed replica.
+// defaultRequestTimeout is longer than package cluster's default, because all replicas compete for
+// one machine's CPUs. With a shorter timeout, a busy replica would be mistaken for a silent one.
 const defaultTimeout = 500 * time.Millisecond
 
 // demo runs several replicas and a load balancer in one process.

@@ -131,7 +131,8 @@ func (d *demo) Kill(names ...string) error {
 		return err
 	}
 	d.updateBalancer()
-	// Cut all of them off first. Otherwise one could still pass on the counts of another.
+	// Disconnect all killed replicas before closing any, so that they crash together. Otherwise one
+	// of them could still pass another's counts on to a survivor.
 	for _, r := range removed {
 		r.cutOff()
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// The replicas share a process, so no signal can stop one of them. A freeze stops its sockets, the
-// loops of its node, and its handlers instead.
+// SIGSTOP can't freeze a single replica, because all replicas share a process. Freeze simulates it
+// by pausing the replica's sockets, background loops and HTTP handlers.
 
 // Freeze implements dashboard.Cluster.
 func (d *demo) Freeze(name string) (thaw func(), err error) {

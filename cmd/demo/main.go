@@ -137,8 +137,8 @@ func serveUntilDone(ctx context.Context, s service, stdout io.Writer) error {
 	return errors.Join(err, s.close(closing))
 }
 
-// closeTimeout limits the shutdown. It allows for the longest linger, the longest request, and 10 s
-// for cluster.Node.Close.
+// closeTimeout limits the shutdown. It allows for the maximum -linger, the longest request, and 10
+// s for cluster.Node.Close.
 const closeTimeout = maxLinger + drainTimeout + 10*time.Second
 
 // closeContext returns a context for the shutdown. It expires after closeTimeout, and ignores the

@@ -20,11 +20,12 @@ import (
 
 // replicaConfig holds the flags of "demo replica".
 type replicaConfig struct {
-	http    string            // host:port for clients
-	Cluster cluster.Config    // exported, because fmt would otherwise print its secret
+	http string // host:port for clients
+	// Cluster is exported so that fmt can call its methods, which redact the secret.
+	Cluster cluster.Config
 	client  httpmw.Key        // identifies the client of a request
 	linger  time.Duration     // how long to serve after the replica is no longer ready
-	mysql   credential.Secret // data source name; zero for the built-in table of continents
+	mysql   credential.Secret // database that lists the continents (a DSN), if any
 	log     *slog.Logger
 }
 
@@ -111,18 +112,18 @@ func (r *replica) closeServer(ctx context.Context) error {
 	return errors.Join(r.server.close(ctx), r.closeAtlas())
 }
 
-// closeNode leaves the cluster. It ignores the error, which the node logs itself: when all replicas
-// stop at once, none is left to take over the partitions.
+// closeNode leaves the cluster. It ignores the error, which the node logs itself. An error is
+// expected when all replicas stop at once, because none is left to take over the partitions.
 func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close() }
 
 // cutOff simulates kill -9: the node's sockets close at once, so no peer receives a leave message.
-// Call release afterwards.
+// Call cleanUpAfterKill afterwards.
 func (r *replica) cutOff() {
 	r.closing.Store(true)
 	r.host.Kill()
 }
 
-// release drops the clients of a replica that was cut off, and ends its goroutines.
+// cleanUpAfterKill closes a killed replica's client connections, and stops its goroutines.
 func (r *replica) release() {
 	_ = r.server.http.Close()
 	<-r.server.ended

@@ -30,7 +30,8 @@ type tryForm struct {
 
 // parseTry reads the parameters. An error begins with the name of the parameter.
 func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
-	r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, ";", "%3B") // net/url rejects semicolons, and rules have them
+	// Escape semicolons, which separate the limits of a rule but which net/url rejects.
+	r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, ";", "%3B")
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormSize)
 	if err := r.ParseForm(); err != nil {
 		return tryForm{}, fmt.Errorf("the query or the form can't be read: %w", err)

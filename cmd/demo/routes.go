@@ -44,12 +44,12 @@ func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, contine
 	return servedBy(node.Status().Name, all)
 }
 
-// maxReadyWait limits how long a request waits for the node to become ready. Even the first replica
-// of a cluster starts faster.
+// maxReadyWait limits how long a request waits for the node to become ready. It is longer than a
+// normal startup, even that of a cluster's first replica.
 const maxReadyWait = 5 * time.Second
 
-// whenReady holds requests back until the node is ready. A load balancer may send some before its
-// first probe, and the failure policy would decide them.
+// whenReady delays requests until the node is ready. A load balancer may send requests before its
+// first readiness probe, and without the delay they would get degraded decisions.
 func whenReady(node *cluster.Node, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !node.Ready() {

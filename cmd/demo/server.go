@@ -26,7 +26,7 @@ type server struct {
 // serve starts a server.
 func serve(l net.Listener, h http.Handler, log *slog.Logger) *server {
 	s := &server{listener: l, http: bounded.HTTPServer(h, log), ended: make(chan struct{})}
-	s.http.DisableGeneralOptionsHandler = true // the handler answers "OPTIONS *" with X-Served-By
+	s.http.DisableGeneralOptionsHandler = true // pass "OPTIONS *" to h, which sets X-Served-By
 	go func() {
 		defer close(s.ended)
 		if err := s.http.Serve(bounded.Listener(l, bounded.MaxConnections(4096, 8))); !errors.Is(err, http.ErrServerClosed) {

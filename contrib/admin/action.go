@@ -37,16 +37,17 @@ type auditRecord struct {
 
 // result is the response to an action.
 type result struct {
-	Done      string    `json:",omitempty"` // success message for the operator
-	Effects   []string  `json:",omitempty"` // actual changes, one sentence each
-	ID        string    `json:",omitempty"` // ID of the override that was created or ended
-	Replicas  int       `json:",omitempty"` // number of replicas that applied the change
-	Error     string    `json:",omitempty"`
-	Buckets   []finding `json:",omitempty"`
-	IsPartial bool      `json:"-"` // some replicas may lack the change, or it has no effect yet
+	Done     string    `json:",omitempty"` // success message for the operator
+	Effects  []string  `json:",omitempty"` // actual changes, one sentence each
+	ID       string    `json:",omitempty"` // ID of the override that was created or ended
+	Replicas int       `json:",omitempty"` // number of replicas that applied the change
+	Error    string    `json:",omitempty"`
+	Buckets  []finding `json:",omitempty"`
+	// IsPartial reports that some replicas may lack the change, or that it may have no effect yet.
+	IsPartial bool `json:"-"`
 }
 
-// withCaveat returns r marked as partial, with the reason why the change may have no effect yet.
+// withCaveat sets IsPartial, and appends to the success message why the change may have no effect.
 func (r result) withCaveat(reason string) result {
 	r.Done, r.IsPartial = r.Done+" But "+reason, true
 	return r
@@ -112,8 +113,8 @@ func (a *admin) actionHandler(act action) http.HandlerFunc {
 }
 
 // confirmOnce rejects a confirmation that was already submitted, as by a double click or a reload.
-// The duplicates may reach different replicas, so a cluster-wide limit counts them. spent.Key keeps
-// the ID out of the top keys, and "policy deny" exempts the limit from the kill switch.
+// The duplicates may reach different replicas, so a cluster-wide limit counts them. spent.Key hides
+// the ID from the list of most used keys, and "policy deny" exempts the limit from the kill switch.
 func (a *admin) confirmOnce(ctx context.Context, id string) error {
 	rule, key := bucket.MustRule("shoal confirmations", "2/day fixed; policy deny"), spent.Key(id)
 	d, err := a.node.Adjust(ctx, rule, key, 1)

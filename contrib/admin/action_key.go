@@ -41,8 +41,9 @@ func (a *admin) targetWithUsage(ctx context.Context, form url.Values) (target, b
 	return t, usage, err
 }
 
-// planWithUsage checks that the form identifies a single plan, and then calls targetWithUsage.
-// Actions that change usage need the limits of the customer's own plan.
+// planTargetWithUsage returns the bucket that an action changes, and its usage. It fails if the
+// form matches several plans, because a reset or refund needs the limits of the customer's own
+// plan.
 func (a *admin) planWithUsage(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
 	targets, _ := a.targets(ctx, form) // targetWithUsage reports the error
 	var plans []string
@@ -97,7 +98,8 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 			if _, err := a.node.Adjust(ctx, t.Rule, t.Key, -tokens); err != nil {
 				return result{}, err
 			}
-			// Ignore the error: the refund succeeded, and the operator must not repeat it.
+			// Ignore a failure to read the usage. The refund succeeded, and an error would prompt
+			// the operator to repeat it.
 			after, _ := a.node.Usage(ctx, t.Rule, t.Key)
 			var effects []string
 			for i, l := range after.Limits {
@@ -136,7 +138,8 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 }
 
 // ignoreNotRateLimit returns nil for ErrNotRateLimit, and err otherwise. Usage and Block fail with
-// that error under a concurrency rule, but an override can still block the key.
+// that error under a concurrency rule. Unblocking must continue, because an override may still
+// block the key.
 func ignoreNotRateLimit(err error) error {
 	if errors.Is(err, bucket.ErrNotRateLimit) {
 		return nil

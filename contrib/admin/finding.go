@@ -28,12 +28,13 @@ type finding struct {
 	name string // rule name without the plan
 }
 
-// findingStatus classifies a finding. Findings are sorted by it, so that denials come first.
+// findingStatus says whether a looked-up bucket allows requests. The page sorts buckets by it, so
+// that denials come first.
 type findingStatus int
 
 const (
 	denied  findingStatus = iota
-	unclear               // denied only in shadow mode or on some plans, or the owner doesn't answer
+	unclear               // denied only in shadow mode or on some plans, or the lookup failed
 	allowed
 	unused
 )
@@ -41,7 +42,7 @@ const (
 // Tone returns the CSS class for a verdict. An unused key isn't green, because it may be mistyped.
 func (s findingStatus) Tone() string { return [...]string{"bad", "warn", "good", "plain"}[s] }
 
-// mayExplainDenial reports whether a finding may explain a denial.
+// mayExplainDenial reports whether a bucket with this status may be why the customer is denied.
 func (s findingStatus) mayExplainDenial() bool { return s < allowed }
 
 // decision is the JSON form of a bucket.Decision.
@@ -54,7 +55,7 @@ type decision struct {
 }
 
 // lookUp returns the state of all of a customer's buckets, denials first. If there are several
-// buckets, an error for one goes into its finding instead of failing the whole lookup.
+// buckets, an error for one is reported in that bucket's Verdict instead of failing the lookup.
 func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (found []finding, err error) {
 	targets, err := a.requireTargets(ctx, form)
 	if err != nil {
@@ -92,8 +93,9 @@ func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []findi
 	return found
 }
 
-// markPlans sets IsPlan on findings whose key also appears under another plan. The page doesn't
-// know the customer's plan, so a denial is downgraded to unclear if another plan allows the key.
+// markPlans sets IsPlan on each result whose key also appears under another plan. If that other
+// plan allows the key, a denial gets the status unclear, because the page doesn't know which plan
+// the customer has.
 func markPlans(found []finding) {
 	for i := range found {
 		f := &found[i]

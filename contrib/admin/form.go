@@ -36,8 +36,8 @@ func parseForm(r *http.Request) error {
 	return nil
 }
 
-// noteOf returns the note for an override. An override stores only the digest of its key, so the
-// note begins with the customer's name, if the form has one.
+// noteOf returns the note for an override, prefixed with the customer's name if the form has one.
+// Operators need the name to recognize the override, which stores only the digest of its key.
 func noteOf(form url.Values) string {
 	note, customer := form.Get("note"), strings.TrimSpace(form.Get(fieldPrefix+customerField))
 	if isNamed := strings.HasPrefix(strings.ToLower(note), strings.ToLower(customer)); isNamed {

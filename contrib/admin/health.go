@@ -20,7 +20,8 @@ const (
 	certificateWarningPeriod = 7 * 24 * time.Hour
 )
 
-// recentPeriod is how long after its last decision an episode is still considered ongoing.
+// recentPeriod is how long the page keeps reporting degraded or unenforced decisions as a current
+// problem after the last such decision.
 const recentPeriod = 10 * time.Second
 
 // maxSchedulingDelay is the delay above which the page reports overload. It exceeds the usual
@@ -53,8 +54,9 @@ func healthOf(s *status, hasKillSwitch bool) health {
 	case len(h.Problems) > 0:
 		h.Title, h.Tone = "Degraded", "warn"
 	case len(s.UnreplacedMembers) > 0:
-		// The lost members' ports are closed, or memberProblems would have listed them. They were
-		// probably killed, but may still be running behind a firewall that rejects connections.
+		// These members refuse connections; members that merely don't answer fall under the
+		// previous case. They were probably killed, but may still be running behind a firewall, so
+		// qualify the title.
 		h.Title, h.Tone = "Healthy, if the lost members have stopped", "plain"
 		h.Problems = []string{"Connections to " + abbreviateList(s.UnreplacedMembers) + " are refused. A replica that still runs there, behind a firewall, counts separately."}
 	case len(s.Members) == 1:
@@ -90,8 +92,8 @@ func failures(s *status) (problems []string) {
 	return problems
 }
 
-// isOngoing reports whether an episode is still in progress, or lasted so long that its alert may
-// still be firing.
+// isOngoing reports whether a run of degraded or unenforced decisions is still in progress, or
+// lasted so long that its Prometheus alert may still be firing.
 func isOngoing(e cluster.Episode, alertDelay time.Duration) bool {
 	const alertRange = 5 * time.Minute
 	mayAlert := e.SinceFirst >= alertDelay && e.SinceLast <= alertRange

@@ -52,7 +52,7 @@ func overrideWarning(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	return "No effect at this replica under " + strings.Join(unfit, ", ") + ", whose limits it doesn't fit."
 }
 
-// incompatibleRules returns the names of the rules that a change doesn't fit, and the reasons.
+// incompatibleRules returns the names of the rules to which a change can't be applied, and why.
 func incompatibleRules(rules []*bucket.Rule, change bucket.Change) (names []string, reasons error) {
 	for _, rule := range rules {
 		if _, err := rule.Apply(change); err != nil {

@@ -53,15 +53,17 @@ type actionView struct {
 // pageData is the input of the page template.
 type pageData struct {
 	actionView
-	Name           string
-	Cluster        string
-	Health         health
-	Members        []cluster.Member
-	CutOff         []string
-	Fields         []field
-	HasFind        bool
-	Customer       url.Values // form fields of the last lookup
-	NeedsHook      bool       // RuleBy is in use, but Options supplies neither rules nor Find
+	Name     string
+	Cluster  string
+	Health   health
+	Members  []cluster.Member
+	CutOff   []string
+	Fields   []field
+	HasFind  bool
+	Customer url.Values // form fields of the last lookup
+	// NeedsHook reports that the service picks rules per request with RuleBy, and that the page
+	// can't see them because neither Options.Rules nor Options.Find supplies any.
+	NeedsHook      bool
 	Rules          []rule
 	Top            []topKeys
 	InForce, Ended []override
@@ -79,8 +81,8 @@ func (v actionView) IsUnknown() bool {
 	return isLookUp && !slices.ContainsFunc(v.Buckets, isOwn)
 }
 
-// IsOpen reports whether the page expands finding i. It expands possible denials, the first finding
-// if it has usage, and the findings for the last action's rule.
+// IsOpen reports whether the page expands bucket i of a lookup. It expands possible denials, the
+// first bucket if it has usage, and the buckets of the last action's rule.
 func (v actionView) IsOpen(i int) bool {
 	f := v.Buckets[i]
 	return f.Standing.mayExplainDenial() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")

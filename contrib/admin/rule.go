@@ -62,7 +62,8 @@ func (a *admin) allRules() (rules []*bucket.Rule) {
 	return rules
 }
 
-// rulesNamed returns the known rules that an override for a name would change.
+// rulesNamed returns the known rules with the given name, including their plans, or all known rules
+// if name is "".
 func (a *admin) rulesNamed(name string) []*bucket.Rule { return filterByName(a.allRules(), name) }
 
 func filterByName(rules []*bucket.Rule, name string) (found []*bucket.Rule) {

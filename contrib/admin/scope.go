@@ -96,7 +96,7 @@ func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effe
 		wanted, err := before[i].Apply(change)
 		switch {
 		case text != "":
-		case change.String() == "": // a block, or the end of an override
+		case change.String() == "": // the action blocks a key or ends an override
 			continue
 		case !appliesTo(s.name, rule):
 			text = fmt.Sprintf("not affected, and stays in mode %v", after[i].Mode())

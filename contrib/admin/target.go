@@ -28,7 +28,8 @@ const (
 	exactField    = "exact"    // the final key, which bypasses the key functions
 )
 
-// plainKeySource returns the source for keys that a service passes directly to the node.
+// plainKeySource returns a key function that uses the operator's input unchanged. It serves rules
+// for which the service passes keys directly to the node.
 func plainKeySource() catalog.Source {
 	return catalog.Source{Text: "key", Fields: []string{"key"}, Key: func(v catalog.Values) (string, error) {
 		if v["key"] == "" {
@@ -38,9 +39,9 @@ func plainKeySource() catalog.Source {
 	}}
 }
 
-// ruleSources returns every pair of a known rule and one of its key sources.
+// rulesWithKeySources returns each known rule once for every key function that it may be used with.
 func (a *admin) ruleSources() (all []route) {
-	chosen := []catalog.Source{plainKeySource()} // key sources for rules that no route names
+	chosen := []catalog.Source{plainKeySource()} // key functions for rules only in Options.Rules
 	for _, e := range a.routes() {
 		if e.Rule == nil {
 			chosen = append(chosen, e.Source)
@@ -101,8 +102,9 @@ func (a *admin) fields() (all []field) {
 	return all
 }
 
-// formFields returns the form names of a source's fields. The name of a Go function means little to
-// an operator, so if the source has exactly one such function, its field is called "key".
+// formFields returns the form field names for a key function's inputs. An input computed by custom
+// Go code is named after that code, which means little to an operator. So if there is exactly one
+// such input, its field is called "key".
 func formFields(source catalog.Source) []string {
 	names := slices.Clone(source.Fields)
 	isFunc := func(name string) bool { return strings.HasPrefix(name, catalog.FuncPrefix) }
@@ -133,7 +135,9 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 		return nil, err
 	}
 	derived, deriveErr := a.deriveTargets(ctx, form)
-	if deriveErr != nil && form.Get("key") == "" { // "key" stands for any field, so it needn't fit every source
+	// The generic "key" field is tried with every key function, so some may reject it. Fail here
+	// only if the form doesn't use that field.
+	if deriveErr != nil && form.Get("key") == "" {
 		return nil, deriveErr
 	}
 	derived = slices.DeleteFunc(derived, func(t target) bool {
@@ -196,8 +200,8 @@ func (a *admin) findTargets(ctx context.Context, form url.Values) (found []targe
 	return found, nil
 }
 
-// topKeyTargets searches the top keys for the form's exact key. This finds the rules of the key's
-// recent requests, which the page may not otherwise know.
+// topKeyTargets searches the most used and most denied keys for the value of the form's "exact"
+// field. This finds the rules of the key's recent requests, which the page may not otherwise know.
 func (a *admin) topKeyTargets(form url.Values) (found []target) {
 	if !hasExactKey(form) {
 		return nil
@@ -212,8 +216,8 @@ func (a *admin) topKeyTargets(form url.Values) (found []target) {
 	return found
 }
 
-// hasKeyField reports whether a form selects a single key. Even an empty field does, so that a
-// script with an unset variable doesn't change a rule for all keys.
+// hasKeyField reports whether a form has a field that selects a key, even an empty one. Otherwise a
+// script with an unset variable would change a rule for all keys.
 func hasKeyField(form url.Values) bool {
 	for name := range form {
 		if name == "key" || name == exactField || strings.HasPrefix(name, fieldPrefix) {
@@ -223,9 +227,9 @@ func hasKeyField(form url.Values) bool {
 	return false
 }
 
-// hasExactKey reports whether a form supplies the final key in its exact field. That key may be
-// empty, as for an envoyrls rule that fixes all values. If the form also identifies a customer,
-// however, an empty field is treated as unset.
+// hasExactKey reports whether a form gives the limiter key itself, in the field "exact". Some
+// envoyrls rules use the empty key, so an empty field counts too, unless other fields identify a
+// customer.
 func hasExactKey(form url.Values) bool {
 	if form.Get(exactField) != "" {
 		return true
@@ -233,8 +237,8 @@ func hasExactKey(form url.Values) bool {
 	return form.Has(exactField) && form.Get("key") == "" && len(customerOf(form)) == 0
 }
 
-// keyFor derives the key for route e from a form. Spaces around a value usually come from copy and
-// paste, so they are trimmed unless the untrimmed key has a bucket of its own.
+// keyFor derives the key for route e from a form. It trims spaces around values, which usually come
+// from copy and paste, unless the untrimmed key has usage or a block of its own.
 func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, error) {
 	values := valuesFor(e.Source, form)
 	asTyped, _ := e.Source.Key(values)
@@ -251,7 +255,7 @@ func (a *admin) keyFor(ctx context.Context, e route, form url.Values) (string, e
 	return key, err
 }
 
-// valuesFor extracts a source's input values from a form. If the source has only one field, the
+// valuesFor extracts a key function's inputs from a form. If the function has only one input, the
 // form may call it "key".
 func valuesFor(source catalog.Source, form url.Values) catalog.Values {
 	values := catalog.Values{}

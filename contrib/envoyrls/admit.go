@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// errSkipped marks a part that was not decided, because another part denied the request.
+// errSkipped marks a descriptor that was not decided, because another one denied the request.
 var errSkipped = errors.New("skipped")
 
 // admission is the middleware's result for a request.
@@ -19,12 +19,12 @@ type admission struct {
 	undo  func() // refunds the charges; nil unless the request was admitted
 }
 
-// admit decides the parts as the middleware does: it charges all of them or none. finish is called
-// when that work ends, which may be after admit returns.
+// admit decides the descriptors as the middleware does: it charges all of them or none. finish is
+// called when that work ends, which may be after admit returns.
 //
-// If one key's owner is silent, the decision can miss Envoy's deadline, and Envoy would then admit
-// a client that is over another limit. So halfway to the deadline, admit also peeks at each key
-// separately.
+// Halfway to Envoy's deadline, admit also peeks at each key separately, and returns the first
+// denial. Otherwise one silent owner could delay the response past the deadline, and Envoy would
+// admit a client that is over another limit.
 func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 	admitted, isOverruled := make(chan []part, 1), make(chan bool, 1)
 	defer close(isOverruled)
@@ -57,7 +57,7 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 }
 
 // halfwayTimer returns a channel that fires halfway to ctx's deadline. It returns nil if there is
-// no deadline, or if there is only one part.
+// no deadline, or only one descriptor.
 func halfwayTimer(ctx context.Context, parts []part) <-chan time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok || len(parts) < 2 {
@@ -66,7 +66,8 @@ func halfwayTimer(ctx context.Context, parts []part) <-chan time.Time {
 	return time.After(time.Until(deadline) / 2)
 }
 
-// charge passes the rate-limited parts to the middleware, and stores the decisions in parts.
+// charge asks the middleware to admit the descriptors that have a rate limit, and stores each
+// decision in its descriptor.
 func (s *Service) charge(ctx context.Context, parts []part) admission {
 	var limited []*part
 	var charges []middleware.RemoteCharge
@@ -102,8 +103,8 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 	return admission{parts, req.Cancel}
 }
 
-// peekForDenial peeks at all keys in parallel. On the first denial, it sends a copy of parts to
-// denied, with all other parts marked as skipped.
+// peekForDenial peeks at all keys in parallel. On the first denial, it sends a copy of descriptors
+// to denied, with all but the denying one marked as skipped.
 func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<- []part) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -127,15 +128,15 @@ func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<-
 	})
 }
 
-// failAll sets err on every part, which marks it as undecided.
+// failAll marks every descriptor as undecided because of err.
 func failAll(parts []part, err error) {
 	for i := range parts {
 		parts[i].err = err
 	}
 }
 
-// restorePeekedToken corrects d.Remaining after a peek for one token, which the decision subtracts
-// although it was never charged.
+// restorePeekedToken adds one token back to d.Remaining. A peek for one token reports what would
+// remain after the charge, although it charges nothing.
 func restorePeekedToken(d *bucket.Decision) {
 	if d.Allowed && !d.WouldDeny {
 		d.Remaining = min(d.Remaining+1, d.Limit.Capacity())

@@ -12,16 +12,17 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// By default, Envoy lets a request pass if this service returns an error. The per-request bounds
-// therefore exceed what Envoy's clients can cause: Envoy's configuration determines the number of
-// descriptors, and maxRequestSize is over eight times Envoy's 60 KiB limit on headers.
+// The per-request bounds are too high for Envoy's clients to reach. Otherwise a client could evade
+// its limit, because by default Envoy lets a request pass after an error. Envoy's configuration
+// determines the number of descriptors, and maxRequestSize is over eight times Envoy's 60 KiB limit
+// on headers.
 const (
 	maxDescriptors = 1024
 	maxEntries     = 4096 // total across all descriptors of a request
 	maxRequestSize = 512 << 10
 	maxHeaderSize  = 16 << 10
 
-	maxCalls   = 1024     // concurrent calls per server; matches Envoy's default per cluster
+	maxCalls   = 1024     // concurrent calls per server; Envoy's default for an upstream
 	maxPending = 16 << 10 // descriptors in progress per Service
 
 	handshakeTimeout = 10 * time.Second
@@ -41,7 +42,8 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.MaxHeaderListSize(maxHeaderSize),
 		grpc.MaxRecvMsgSize(maxRequestSize),
 		grpc.MaxConcurrentStreams(maxCalls),
-		// Use a tap handle, because an interceptor runs only after the whole request has arrived.
+		// Count and time calls in a tap handle, which runs as soon as the headers arrive. An
+		// interceptor would miss calls that never finish sending their request.
 		grpc.InTapHandle(func(ctx context.Context, _ *tap.Info) (context.Context, error) {
 			if !calls.tryAcquire(1) {
 				return ctx, status.Errorf(codes.ResourceExhausted, "envoyrls: %d calls are running; add replicas", maxCalls)

@@ -11,9 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// canonical normalizes an entry's value, so that equivalent values in clients' requests share a
-// bucket. Operators name the keys freely, so the kind of value (address, path, credential) must
-// often be inferred from the value itself.
+// canonicalValue normalizes a descriptor entry's value, so that equivalent values share a bucket.
+// Operators name the entries freely, so the kind of value (address, path, credential) must often be
+// inferred from the value itself.
 func canonical(key, value string) string {
 	if address, ok := clientaddr.Parse(value); ok {
 		return clientaddr.Embedded(address).String()
@@ -24,8 +24,8 @@ func canonical(key, value string) string {
 	case hasWord(key, "host", "authority", "domain"):
 		return middleware.HeaderKey("Host", value)
 	case hasAuthScheme(value):
-		// The protocol can't reject a request as malformed, so all invalid credentials share a
-		// bucket.
+		// Count all malformed credentials under the one key "Basic", because Envoy's protocol can't
+		// reject a client's request as malformed.
 		return cmp.Or(middleware.HeaderKey("Authorization", value), "Basic")
 	}
 	return middleware.HeaderKey(key, value)

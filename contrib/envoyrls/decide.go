@@ -15,9 +15,9 @@ import (
 // deadlineMargin is the part of Envoy's deadline that is reserved for delivering the response.
 const deadlineMargin = 2 * time.Millisecond
 
-// decideAll decides all parts, and reports whether the request is over the limit. An error in one
-// part never hides the denial of another, because Envoy lets a request pass after an error. The
-// error is a gRPC status.
+// decideAll decides all descriptors, and reports whether the request is over the limit. One
+// descriptor's denial takes precedence over another's error, because Envoy lets a request pass
+// after an error. The error is a gRPC status.
 func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
 	if !s.pending.tryAcquire(len(parts)) {
 		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)

@@ -137,7 +137,7 @@ type Service struct {
 	middleware *middleware.Service
 
 	unknownDomain, unknownDescriptor atomic.Int64
-	loggedIndex                      atomic.Pointer[ruleIndex] // the last index whose problems were logged
+	loggedIndex                      atomic.Pointer[ruleIndex] // the rules whose problems were last logged
 }
 
 // New returns a Service. The error lists all missing or invalid arguments. Rules that Envoy can't

@@ -25,7 +25,9 @@ type pair struct{ key, value string }
 
 // wildcard matches entries by a pattern with asterisks.
 type wildcard struct {
-	key    string   // entry key; "" if it has an asterisk, so that parts match "key_value"
+	// key is the entry key to match. It is "" if the configured key itself has an asterisk; the
+	// pattern is then matched against "<key>_<value>".
+	key    string
 	parts  []string // the pattern, split at its asterisks
 	shared bool     // all values share a bucket
 	child  *tree
@@ -42,8 +44,8 @@ func newWildcard(key, value string, shared bool) wildcard {
 	return wildcard{key, strings.Split(pattern, "*"), shared, &tree{strict: true}}
 }
 
-// match reports whether e matches the pattern. free is the text that e adds to the limiter key, or
-// nil if all matching entries share a bucket.
+// match reports whether e matches the pattern. keyValues holds the text that e adds to the limiter
+// key, or is nil if all matching entries share a bucket.
 func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok bool) {
 	text := e.GetValue()
 	if w.key == "" {
@@ -121,7 +123,8 @@ func search(domains map[string]*tree, domain string, entries []*common.RateLimit
 	return Match{}, true
 }
 
-// matchesPattern reports whether value consists of the parts, in order, with any text between them.
+// matchesPattern reports whether value consists of the literals, in order, with any text between
+// them.
 func matchesPattern(parts []string, value string) bool {
 	first, last := parts[0], parts[len(parts)-1]
 	rest, ok := strings.CutPrefix(value, first)
@@ -139,8 +142,8 @@ func matchesPattern(parts []string, value string) bool {
 	return true
 }
 
-// joinKey builds the limiter key from the values that a rule leaves open. A single value is the key
-// itself, so that a program can use the same key in Node.Take.
+// joinKey builds the limiter key from the descriptor values that the rule doesn't specify. A single
+// value is the key itself, so that a program can use the same key in Node.Take.
 func joinKey(values []string) string {
 	switch len(values) {
 	case 0:
@@ -164,7 +167,7 @@ func escape(s string) string { return escaper.Replace(s) }
 // replaced by a digest.
 func ruleName(name string) string {
 	const maxName = 256
-	name = strings.ReplaceAll(name, "@", "%40") // "@" would introduce a plan
+	name = strings.ReplaceAll(name, "@", "%40") // "@" separates a rule's name from its plan
 	if len(name) <= maxName {
 		return name
 	}

@@ -13,8 +13,8 @@ func followsReference(parts []part) bool {
 	return slices.ContainsFunc(parts, func(p part) bool { return p.fromConfig || p.Quota })
 }
 
-// decideAsReference decides and charges each part independently, as envoyproxy/ratelimit does.
-// finish is called when all work has ended.
+// decideIndependently decides and charges each descriptor regardless of the others, as
+// envoyproxy/ratelimit does. finish is called when all work has ended.
 func (s *Service) decideAsReference(ctx context.Context, parts []part, finish func()) {
 	forEachParallel(len(parts), func(i int) {
 		p := &parts[i]
@@ -65,7 +65,7 @@ func (s *Service) applyCorrections(ctx context.Context, parts []part, over bool,
 	}
 }
 
-// prepareCorrection returns the follow-up charge or refund for p, or nil, and sets p's Remaining to
+// prepareCorrection returns a follow-up charge or refund, or nil, and sets desc's Remaining to
 // the expected result. Corrections ignore their errors, which no caller could act on; the node
 // counts lost refunds.
 func (s *Service) prepareCorrection(p *part, requestIsOver bool) func(context.Context) {

@@ -48,7 +48,8 @@ func handle(service any, ctx context.Context, read func(any) error, intercept gr
 	return intercept(ctx, request, &grpc.UnaryServerInfo{Server: service, FullMethod: rls.RateLimitService_ShouldRateLimit_FullMethodName}, decide)
 }
 
-// Protobuf field numbers on the path to the strings that a client controls.
+// Numbers of the protobuf fields that are decoded by hand, because a client's invalid UTF-8 can end
+// up in them.
 const (
 	fieldDescriptors protowire.Number = 2 // RateLimitRequest.descriptors
 	fieldEntries     protowire.Number = 1 // RateLimitDescriptor.entries

@@ -17,21 +17,21 @@ import (
 // maxHits bounds the cost of a descriptor. It exceeds every limit that envoyproxy/ratelimit allows.
 const maxHits = 1 << 40
 
-// part is one descriptor of a request with its decision.
+// descriptorState holds the rule, key, cost and decision for one descriptor of a request.
 type part struct {
 	Match
-	tokens   int64 // 0: no charge; negative: tokens to give back
+	tokens   int64 // cost of the descriptor; negative for a refund
 	timing   middleware.Timing
 	decision bucket.Decision
-	isHidden bool  // the client learns nothing about the limit
+	isHidden bool  // the response omits the limit, as in shadow mode
 	err      error // if non-nil, decision is invalid
 }
 
 func (p *part) isDecided() bool { return p.Rule != nil && p.err == nil }
 
-// isShown reports whether the response includes p's limit. After a decision by slack the remaining
-// tokens are unknown, and Envoy would show them as 0. The limit is then omitted, so that Envoy
-// writes no headers for it.
+// isLimitShown reports whether the response includes the descriptor's limit. The limit is omitted
+// after a decision by slack, because the remaining tokens are unknown and Envoy's headers would
+// show them as 0.
 func (p *part) isShown() bool { return p.isDecided() && !p.isHidden && !p.decision.BySlack }
 
 // isOverLimit reports whether the descriptor is over its limit.

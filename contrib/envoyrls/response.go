@@ -60,14 +60,14 @@ func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
 	return s
 }
 
-// secondsUntilReset returns the seconds until the denied request can pass, or else until the bucket is
-// full. The result is rounded up, because Envoy ignores fractions of a second.
+// secondsUntilReset returns the seconds until the denied request can pass, or else until the bucket
+// is full. The result is rounded up, because Envoy ignores fractions of a second.
 func secondsUntilReset(d *bucket.Decision) int64 {
 	t := d.ResetAfter
 	switch {
 	case d.RetryAfter != 0 && d.RetryAfter != bucket.Never:
 		t = d.RetryAfter
-	case d.Limit.Count == 0: // such a bucket is always full, and 0 would invite a retry at once
+	case d.Limit.Count == 0: // ResetAfter is 0 under a limit of 0, and would invite a retry at once
 		t = untilWindowEnds(d.Limit)
 	}
 	return ratelimitfields.RoundUp(t, time.Second)
@@ -87,8 +87,8 @@ func untilWindowEnds(l bucket.Limit) time.Duration {
 	return time.Duration(window.TimeUntilUsage(window.Charge(limit.State{}, 1, now), 0, now))
 }
 
-// headers returns the response headers, which describe a single part: the part with the longest
-// RetryAfter, or for an allowed request the part with the fewest tokens left.
+// headers returns the response headers. They describe the descriptor with the longest RetryAfter,
+// or for an allowed request the descriptor with the fewest tokens left.
 func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var best *part
 	for i := range parts {
@@ -126,7 +126,8 @@ func setRetryAfter(h http.Header, d *bucket.Decision) {
 	}
 }
 
-// isStricterThan compares two parts that are both over their limits, or both within them.
+// isStricterThan reports whether desc has a longer RetryAfter than other if both are denied, or
+// fewer tokens left if both are allowed.
 func (p *part) isStricterThan(other *part) bool {
 	if p.isOverLimit() {
 		return p.decision.RetryAfter > other.decision.RetryAfter

@@ -50,7 +50,7 @@ import (
 // rules; see [Check].
 func Rules(set func() *rules.Set) Source { return &ruleSource{set: set} }
 
-// Markers are descriptor entries that carry options for Shoal. Rule matching ignores them.
+// These descriptor entries carry options for Shoal. Rule matching ignores them.
 const (
 	planKey   = "shoal_plan" // key of the entry that selects a plan
 	costKey   = "shoal_cost" // key of the entry that marks a cost as known in advance
@@ -88,7 +88,8 @@ func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_E
 	return m, known
 }
 
-// canonicalEntries returns the entries with canonical values, and without the markers.
+// canonicalEntries returns the entries with normalized values, leaving out shoal_plan and
+// shoal_cost. plan is the value of shoal_plan.
 func canonicalEntries(entries []*common.RateLimitDescriptor_Entry) (rest []*common.RateLimitDescriptor_Entry, plan string) {
 	for _, e := range entries {
 		if e.GetKey() == planKey {
@@ -101,7 +102,7 @@ func canonicalEntries(entries []*common.RateLimitDescriptor_Entry) (rest []*comm
 	return rest, plan
 }
 
-// withoutMarkers returns a copy of the entries without the markers.
+// withoutOptionEntries returns a copy of the entries without shoal_plan and shoal_cost.
 func withoutMarkers(entries []*common.RateLimitDescriptor_Entry) []*common.RateLimitDescriptor_Entry {
 	return slices.DeleteFunc(slices.Clone(entries), isMarker)
 }
@@ -151,7 +152,7 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 		switch {
 		case !hasValue:
 			t = t.ensureAnyValueChild(key)
-		case problem != nil: // the canonical value could match more than was meant
+		case problem != nil: // don't normalize an invalid rule, which could then match too much
 			t = t.ensureChild(key, value)
 		default:
 			t = t.ensureChild(key, canonical(key, value))

@@ -52,8 +52,8 @@ func unitCode(per time.Duration) rls.RateLimitResponse_RateLimit_Unit {
 	return rls.RateLimitResponse_RateLimit_UNKNOWN
 }
 
-// alignedWindow returns a limit as in envoyproxy/ratelimit: a fixed window that begins at a multiple of
-// its length since the Unix epoch.
+// alignedWindow returns a limit as in envoyproxy/ratelimit: a fixed window that begins at a
+// multiple of its length since the Unix epoch.
 func alignedWindow(count int64, per time.Duration) bucket.Limit {
 	return bucket.Limit{Algorithm: bucket.FixedWindow, Aligned: true, Count: count, Per: per}
 }

@@ -75,9 +75,9 @@ func tokenOf(r *http.Request) string {
 // refuseWebPages returns an error for each request that a third-party web page could make a browser
 // send.
 //
-// A page whose own domain resolves to this host (DNS rebinding) can set most headers, but not Host.
-// Other pages can't set X-Forwarded-For, because the API approves no CORS preflight. /auth must
-// rely on X-Forwarded-For, because proxies forward their clients' Origin and Sec-Fetch-Site.
+// The Host check stops a page whose own domain resolves to this host (DNS rebinding). Other pages
+// are recognized by Origin or Sec-Fetch-Site. Proxies forward those two headers to /auth, so /auth
+// requires X-Forwarded-For instead, which a page can't set without CORS approval.
 func (a *api) refuseWebPages(r *http.Request) error {
 	if host := (&url.URL{Host: r.Host}).Hostname(); !a.isOwnHost(host) {
 		return &problem{http.StatusForbidden, "Host", fmt.Sprintf("without a token, use an IP address or localhost, or allow the name %.253q", host)}

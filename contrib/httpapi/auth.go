@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// maxAuthKeySize is larger than maxKeySize, because a header may be a whole token, such as a JWT.
+// maxAuthKeySize is the maximum size in bytes of a key for /auth. It is larger than maxKeySize,
+// because the key may be a long credential, such as a JWT.
 const maxAuthKeySize = 8 << 10
 
 // auth tells a proxy whether a request may pass. It doesn't use httpmw's denial responses, because
@@ -74,7 +75,8 @@ func (a *api) clientKey(r *http.Request) (string, error) {
 	if a.options.Client != nil {
 		return keyOf(r, a.options.Client, "client")
 	}
-	if r.Header.Get("X-Forwarded-For") == "" { // all clients would share the bucket of the proxy's address
+	// Require the header. Without it, all clients would share the bucket of the proxy's address.
+	if r.Header.Get("X-Forwarded-For") == "" {
 		return "", badRequest("X-Forwarded-For", "missing; configure the proxy to set it to the client's address")
 	}
 	return keyOf(r, a.forwardedForKey, "X-Forwarded-For")
@@ -95,8 +97,8 @@ func keyOf(r *http.Request, source httpmw.Key, field string) (string, error) {
 }
 
 // isPreflight reports whether the proxied request is a CORS preflight, in which browsers omit all
-// headers that could be a key. A proxy sets one of two headers for the original method, and the
-// client could forge the other, so all values must agree.
+// headers that could be a key. A proxy sends the original method in X-Forwarded-Method or
+// X-Original-Method. The client could forge the other header, so every value must be OPTIONS.
 func isPreflight(r *http.Request) bool {
 	methods := slices.Concat(r.Header["X-Forwarded-Method"], r.Header["X-Original-Method"])
 	if len(methods) == 0 {

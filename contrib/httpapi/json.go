@@ -16,9 +16,9 @@ type (
 		Allowed    bool          `json:"allowed"`
 		Reason     bucket.Reason `json:"reason"`
 		Limit      string        `json:"limit"`
-		Remaining  *int64        `json:"remaining,omitempty"`   // omitted if the owner wasn't asked
+		Remaining  *int64        `json:"remaining,omitempty"`   // omitted if skipped, or decided by slack
 		RetryAfter *float64      `json:"retry_after"`           // null if waiting would not help
-		ResetAfter *float64      `json:"reset_after,omitempty"` // omitted if the owner wasn't asked
+		ResetAfter *float64      `json:"reset_after,omitempty"` // omitted if skipped, or decided by slack
 		Delay      float64       `json:"delay"`
 		Degraded   bool          `json:"degraded"`
 		Free       bool          `json:"free"`

@@ -15,7 +15,7 @@ type chart struct {
 	points []point
 }
 
-// point is one sample of the chart. Its counts are totals since the start of the load.
+// point is one sample of the chart. Its counts are totals since the simulated load started.
 type point struct {
 	Time    int64         `json:"t"`       // milliseconds since New
 	Began   int64         `json:"began"`   // start of the load, in milliseconds since New

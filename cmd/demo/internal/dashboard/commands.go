@@ -44,7 +44,7 @@ func (d *Dashboard) logEvent(kind, format string, args ...any) string {
 	return text
 }
 
-// guarantee returns the guarantee that the current tally is checked against.
+// overshootBound returns the tracker of how far the current load may exceed its limit.
 func (d *Dashboard) guarantee() *guarantee { return d.load.Load().tally.Load().guarantee }
 
 // start starts a new replica, or restarts a stopped or killed one.

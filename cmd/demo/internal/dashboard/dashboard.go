@@ -47,7 +47,7 @@ type Replica struct {
 	Side    int         // 0, or 1 for the second side of a split
 	Leaving bool        // the replica is shutting down gracefully
 	Frozen  bool        // the replica is paused, and receives no load
-	Killed  func() bool // reports whether the replica was killed, so that its answers are lost
+	Killed  func() bool // reports whether the replica was killed
 }
 
 // Cluster controls the replicas. The methods are safe for concurrent use, and don't wait until the
@@ -84,7 +84,7 @@ type Dashboard struct {
 	running sync.WaitGroup
 
 	replicas atomic.Pointer[[]Replica] // the replicas as of the last poll
-	load     atomic.Pointer[load]      // the latest load; initially an ended placeholder
+	load     atomic.Pointer[load]      // current simulated traffic; never nil, but may have ended
 	browsers atomic.Int64
 
 	commandMu sync.Mutex // held during a command
@@ -144,7 +144,8 @@ func (d *Dashboard) run(o observation) {
 	}
 }
 
-// poll observes the replicas, logs the commands that have taken effect, and updates the guarantee.
+// poll reads and returns the state of all replicas. It logs the user's commands that have taken
+// effect, and updates the bound on requests admitted over the limit.
 func (d *Dashboard) poll(last observation) observation {
 	replicas := d.cluster.Replicas()
 	d.replicas.Store(&replicas)

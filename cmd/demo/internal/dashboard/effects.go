@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// effects tracks commands until they take effect in the cluster. Only its expect method is safe for
-// concurrent use.
+// pendingEffects tracks the user's commands, such as killing a replica, until they take effect in
+// the cluster. Only its expect method is safe for concurrent use.
 type effects struct {
 	added   chan effect
 	waiting []effect
@@ -21,13 +21,14 @@ type effect struct {
 }
 
 const (
-	maxEffects    = 64          // new effects per poll; expect drops the rest
+	maxEffects    = 64          // most effects added between two polls; more are dropped
 	effectTimeout = time.Minute // an effect that takes longer is never logged
 )
 
 func newEffects() effects { return effects{added: make(chan effect, maxEffects)} }
 
-// expect registers an effect, whose text is logged once isDone returns true. It doesn't block.
+// expect arranges for text to be logged once isDone reports that a command has taken effect. It
+// doesn't block.
 func (e *effects) expect(now time.Duration, text string, isDone func(observation) bool) {
 	select {
 	case e.added <- effect{now, text, isDone}:

@@ -13,14 +13,16 @@ import (
 const (
 	// crashPeriod is how long after a crash a takeover is attributed to that crash.
 	crashPeriod = 3 * promise.MaxTakeoverDelay
-	// silenceGap separates silences: a degraded admission after a longer gap starts a new one.
+	// silenceGap is the longest gap between two degraded admissions that are attributed to the same
+	// period of an owner's silence.
 	silenceGap = time.Second
-	// maxSamples covers one minute of polls. Older charges have always reached the standby.
+	// maxSamples keeps one minute of samples. That is enough to estimate what a crash loses,
+	// because older charges have reached the standby.
 	maxSamples = int(time.Minute / pollInterval)
 )
 
-// guarantee computes how many requests of a load may be admitted over the limit, from the crashes
-// and splits so far. The bounds come from package promise. A guarantee is safe for concurrent use.
+// overshootBound computes how many requests Shoal's guarantees allow over the limit, given the
+// crashes and splits so far. The formulas come from package promise. It is safe for concurrent use.
 type guarantee struct {
 	limit bucket.Limit
 	keys  int64
@@ -36,8 +38,8 @@ type guarantee struct {
 
 	admittedWhileOff int64 // requests admitted while the limit wasn't enforced
 
-	silence           silence // the most recent silence
-	pastSilencesBound int64   // overshoot permitted by all earlier silences
+	silence           silence // the latest period in which an owner didn't answer
+	pastSilencesBound int64   // overshoot permitted by earlier periods of silence
 
 	pastSplitsBound    int64         // overshoot permitted by all earlier splits
 	splitCause         string        // cause of the latest split, as shown on the page
@@ -58,7 +60,7 @@ type silence struct {
 	admitted int64
 }
 
-// newGuarantee returns the guarantee for keys whose admissions are checked against b.
+// newOvershootBound returns an overshootBound for the given number of keys, each limited by b.
 func newGuarantee(b loadtest.Bound, keys int) *guarantee {
 	return &guarantee{limit: bucket.Limit{Count: b.Count, Per: b.Per, Burst: b.Burst}, keys: int64(keys)}
 }
@@ -69,14 +71,14 @@ func (g *guarantee) boundFor(s promise.Situation, lasted time.Duration) int64 {
 	return g.keys * s.Over(promise.Facts{Limit: g.limit, Lasted: lasted, Replicas: MaxNumber})
 }
 
-// silenceBound returns the overshoot that the latest silence permits, which is at most the number
-// of requests admitted during that silence.
+// maxSilenceOvershoot returns the overshoot permitted for the latest period in which an owner
+// didn't answer. It is at most the number of degraded admissions in that period.
 func (g *guarantee) silenceBound() int64 {
 	return min(g.silence.admitted, g.boundFor(promise.SilentOwner, g.silence.to-g.silence.from))
 }
 
-// inherit carries an ongoing split and the time of the latest crash over from last, the guarantee
-// of the previous tally.
+// inheritFaults copies an ongoing split and the time of the latest crash from last, because these
+// faults can still cause overshoot after the page's counters are reset.
 func (g *guarantee) inherit(last *guarantee, now time.Duration) {
 	last.mu.Lock()
 	defer last.mu.Unlock()
@@ -118,8 +120,9 @@ func (g *guarantee) recordCrash(now time.Duration, admitted int64, lag time.Dura
 	g.lostCharges += admitted - before
 }
 
-// recordMembershipChange records that replicas started or stopped. The caller sets f.Starts and
-// f.Vanished, and sets f.Replicas to the cluster size before or after, whichever is smaller.
+// recordMembershipChange raises the bound by the additional slack that may be spent when replicas
+// start or stop. The caller sets f.Starts and f.Vanished, and sets f.Replicas to the cluster size
+// before or after, whichever is smaller.
 func (g *guarantee) recordMembershipChange(f promise.Facts) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -142,16 +145,17 @@ func (g *guarantee) startSplit(now time.Duration, cause string) {
 	}
 }
 
-// recordHeal records the end of a network split. For the guarantee, the split ends when the
-// replicas are one cluster again.
+// recordHeal records that the network is connected again. The permitted overshoot keeps growing
+// until the replicas have merged into one cluster.
 func (g *guarantee) recordHeal() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.connected = true
 }
 
-// recordTakeover records that a replica took partitions over from a silent owner. After a crash
-// this is normal. Otherwise the silent replica may still be an owner, as in a split.
+// recordTakeover records that a replica took partitions over from a silent owner. Unless a recent
+// crash explains the takeover, it is treated as a split, because the old owner may still be
+// deciding requests.
 func (g *guarantee) recordTakeover(now time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -17,7 +17,7 @@ type load struct {
 	number int64
 	form   loadForm
 	limit  bucket.Limit   // limit per user
-	bound  loadtest.Bound // limit in the checker's form, with the slack added to the burst
+	bound  loadtest.Bound // limit to check admissions against; its burst includes the slack
 	rule   *bucket.Rule
 	users  []string
 	cancel context.CancelFunc
@@ -59,8 +59,8 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 	return l, nil
 }
 
-// resetTally starts a new tally, which inherits ongoing faults from last. last is the previous
-// load, l itself, or nil.
+// resetTally resets the results shown on the page. An ongoing split or a recent crash carries over
+// from last, which is the previous load, l itself, or nil.
 func (l *load) resetTally(last *load, now time.Duration) {
 	t := &tally{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
 	t.guarantee.slack = l.rule.Slack()
@@ -78,8 +78,8 @@ func (l *load) sustainedRate() float64 {
 	return float64(len(l.users)) * float64(l.limit.Count) / l.limit.Per.Seconds()
 }
 
-// maxAllowed returns how many requests the limit allows from the start until now. If the users send
-// more than the limit allows in the long run, all requests pass until the bursts are used up.
+// maxAllowed returns how many requests the limit allows from the start of the load until now: the
+// refilled tokens, plus as much of the initial bursts as the users could have spent.
 func (l *load) maxAllowed(now time.Duration) float64 {
 	t := (now - l.began).Seconds()
 	sent := 1 + float64(l.form.Rate)*t

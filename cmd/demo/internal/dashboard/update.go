@@ -97,7 +97,9 @@ func (r *replicaState) describe() replicaStatus {
 
 func (l *load) status(o observation, now time.Duration) loadStatus {
 	t := l.tally.Load()
-	over := t.checker.Over() // read first, so that the bound covers every request counted here
+	// Read the overshoot before its bound. In the other order, a request admitted in between could
+	// make the overshoot appear to exceed the bound.
+	over := t.checker.Over()
 	bound, reasons := t.guarantee.maxOvershoot(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.sustainedRate(),
