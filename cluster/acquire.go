@@ -71,8 +71,8 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 	return n.acquireByPolicy(r, limit)
 }
 
-// slotsOwner returns the replica to ask about a partition's slots. While the owner is unreachable,
-// it returns the standby, which is the first to learn of a takeover.
+// replicaToAskForSlots returns the owner of a partition. While the owner is unreachable, it prefers
+// the standby, which is the first to learn of a takeover.
 func (n *Node) slotsOwner(partition int) replica.Incarnation {
 	owner := n.ownership.Owner(partition)
 	if n.member(owner).Reachable() {

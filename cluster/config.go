@@ -251,7 +251,8 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// validateValues reports values that are invalid no matter which other fields are set later.
+// validateValues reports values that are invalid even in an incomplete Config, whose empty fields
+// the program may still set.
 func (c Config) validateValues(f *fieldErrors) {
 	if len(c.Name) > maxNameBytes || !printable(c.Name) || strings.Contains(c.Name, " ") {
 		f.add("Name", "%q must be printable ASCII without spaces, at most %d bytes", c.Name, maxNameBytes)

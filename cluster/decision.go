@@ -29,9 +29,9 @@ func (n *Node) decisionFor(r *request, a answer) bucket.Decision {
 		*receipt = opaque.ReceiptData{Account: r.account, Tokens: r.Tokens, Free: true}
 		return d
 	}
-	// Date the receipt no earlier than the charge. A request reads the clock just before a window
-	// ends, and is charged in the next one. With the earlier time, its refund would seem to belong
-	// to the window that has ended, and return nothing.
+	// Date the receipt no earlier than the charge. Otherwise, if a request reads the clock just
+	// before a window ends and is charged in the next window, its refund would apply to the ended
+	// window, and return nothing.
 	charged := a.time.Add(v.Late)
 	*receipt = opaque.ReceiptData{Account: r.account, Time: charged, Tokens: v.Charged, Degraded: v.Degraded, RuleInForce: r.rule}
 	switch {
@@ -61,8 +61,8 @@ func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 	return d
 }
 
-// completeDecision sets d.Limit and applies the rule's mode. index refers to the rule's limits
-// followed by its penalties. In Off mode, the whole decision is overwritten.
+// setLimitAndMode sets d.Limit, and adjusts d for Shadow or Off mode. index refers to the rule's
+// limits followed by its penalties. In Off mode, the whole decision is overwritten.
 func completeDecision(d *bucket.Decision, rule *bucket.Rule, index int) {
 	limits, mode := opaque.Rule(rule).Limits, rule.Mode()
 	switch mode {

@@ -41,17 +41,21 @@ func decidedByOthers(v store.Verdict, now clock.Instant) answer {
 // A forwarder sends one request to other replicas, with hedging and retries. hedge.go decides whom
 // it asks. It is not safe for concurrent use.
 type forwarder struct {
-	node      *Node
-	request   store.Request
-	createdAt clock.Instant // the time at which request.Receipt.Age was measured
+	node    *Node
+	request store.Request
+	// createdAt is when the forwarder was created. request.Receipt.Age is relative to this time.
+	createdAt clock.Instant
 	// id is assigned when the request is first sent. Retries and hedged requests reuse it, so the
 	// owner charges the request once, whoever admits it.
 	id   transport.ID
 	sent int // how many times the request was sent
 
-	// The midpoint and the deadline of the current attempt.
+	// halfway and expiry are the midpoint and the deadline of the current attempt. Its first half
+	// is reserved for the owner, and its second half is for hedged requests.
 	halfway, expiry clock.Instant
-	slowOwner       *transport.Exchange // the owner's overdue exchange, still pending; or nil
+	// pendingOwnerExchange is the request to the owner that was still unanswered when hedging
+	// began, or nil.
+	slowOwner *transport.Exchange
 }
 
 func (n *Node) newForwarder(r store.Request, now clock.Instant) forwarder {
@@ -79,7 +83,8 @@ func (f *forwarder) isFirstHalf() bool { return f.node.now() < f.halfway }
 
 func (f *forwarder) isExpired() bool { return f.node.now() >= f.expiry }
 
-// untilNextHalf returns the time until the current half of the attempt ends.
+// untilHalfwayOrExpiry returns the time until the attempt's midpoint or, once that has passed,
+// until its deadline.
 func (f *forwarder) untilNextHalf() time.Duration {
 	now := f.node.now()
 	if now < f.halfway {
@@ -109,7 +114,8 @@ func (f *forwarder) ask(ctx context.Context, t target) answer {
 	case isSelf:
 		return f.askSelf(f.decideByOwnCopy)
 	case t.role == asOwner:
-		// In the second half, a replica that is still claiming the partition may use its copy.
+		// Once half of the timeout has passed, mark the request as hedged. Then a recipient that is
+		// still claiming the partition may decide from its copy.
 		return f.askOwner(ctx, t.id, !f.isFirstHalf())
 	}
 	return f.askStandby(ctx, t.id)
@@ -128,8 +134,9 @@ func (f *forwarder) mayBeCharged(a answer) bool {
 }
 
 // askOwner sends the request to the owner, and waits for half of the remaining time. After that it
-// keeps the exchange as f.slowOwner, so that a late answer can still beat the hedged request. If
-// hedged is true, a recipient that isn't the owner may relay the request or decide from its copy.
+// keeps the exchange in f.pendingOwnerExchange, so that a late answer can still beat the hedged
+// request. If hedged is true, a recipient that isn't the owner may relay the request or decide from
+// its copy.
 func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, hedged bool) answer {
 	ex := f.send(owner, hedged)
 	if ex == nil {
@@ -151,9 +158,8 @@ func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, hed
 	next := replica.Incarnation(ex.Owner)
 	isStranger := next != 0 && f.node.member(next) == nil
 	if isStranger && !hedged {
-		// B has handed the partition to the newcomer C, and redirects us there. But gossip hasn't
-		// told us about C yet, so we have no connection to it. B has one: ask B to relay the
-		// request.
+		// Ask the former owner to relay the request. It redirected us to a new replica that gossip
+		// hasn't announced here yet, so we have no connection to the new owner.
 		return f.askOwner(ctx, owner, true)
 	}
 	return f.readOwnerAnswer(ex)

@@ -48,7 +48,8 @@ func (h handler) Decide(ex *transport.Exchange, now clock.Instant) (relayTo *tra
 	return nil
 }
 
-// SkipUnreadable counts and logs unreadable items. err reports nothing else, so no error remains.
+// SkipUnreadable counts and logs the items of a peer's message that couldn't be decoded, which err
+// lists.
 func (h handler) SkipUnreadable(err error) { _ = h.node.ownership.SkipUnreadable(err) }
 
 // Call dispatches a peer's call to the package that handles its kind.
@@ -70,7 +71,8 @@ func (n *Node) viewChanged(*membership.Roster) {
 	// Read Formed before the roster. In the other order, the replica could meet its cluster in
 	// between, pass on the old roster in which it is alone, and claim every partition.
 	isFormed := n.members.Formed()
-	// Compute the roster without this replica before locking, because building its table is slow.
+	// For the first view, also compute the roster as it was before this replica joined. Do so
+	// before locking, because assigning the partitions is slow.
 	var beforeJoin *membership.Roster
 	if isFormed && !n.ownership.HasView() {
 		beforeJoin, _ = n.members.Roster().WithoutSelf() // nil for the first replica
@@ -81,9 +83,9 @@ func (n *Node) viewChanged(*membership.Roster) {
 	roster := n.members.Roster()
 	view := roster.View()
 	if n.life.phase() >= reporting {
-		// After its leave message this replica drops out of its own roster, so the view no longer
-		// shows it as leaving. It would accept a late transfer, and take those buckets down with
-		// it.
+		// Keep the view marked as leaving. After its leave message, this replica drops out of its
+		// own roster, which clears the mark. It would then accept a late transfer, and lose those
+		// buckets when it exits.
 		view.Leaving = true
 	}
 	if !view.SamePlacement(&n.view) {
@@ -95,9 +97,8 @@ func (n *Node) viewChanged(*membership.Roster) {
 		return
 	}
 	if beforeJoin != nil && !n.ownership.HasView() {
-		// The newcomer C has never seen the cluster without itself, but the buckets and their
-		// copies are still placed that way. With that view, C knows whom to ask until they have
-		// moved.
+		// Record the view from before this replica joined. The buckets and their copies are still
+		// placed by that view, so it shows whom to ask until they have moved.
 		n.ownership.RememberView(new(beforeJoin.View()))
 	}
 	n.ownership.SetView(view)

@@ -28,11 +28,14 @@ func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	return n.resolve(n.subject(rule, key)).rule
 }
 
-// subject identifies a key under the rule that the caller passed. It omits the key's text.
+// ruleAndKey identifies a key under the rule that the caller passed. It holds the key's digest
+// instead of its text.
 type subject struct {
-	rule        *bucket.Rule
-	digest      store.Digest         // identifies the key's buckets
-	overrideKey store.Digest         // selects overrides; equals digest except for a spent.Key
+	rule   *bucket.Rule
+	digest store.Digest // identifies the key's buckets
+	// overrideKey is the digest by which overrides are looked up. It equals digest, except that a
+	// bucket of final costs (package spent) uses the digest of its client's key.
+	overrideKey store.Digest
 	exception   *exception.Exception // the key's exception in the rules file, or nil
 }
 
@@ -56,12 +59,14 @@ func subjectOf(a opaque.Account) subject {
 	return subject{a.Rule.(*bucket.Rule), digest, digest, a.Exception.(*exception.Exception)}
 }
 
-// resolved is a subject's effective rule, after overrides and exceptions are applied.
+// resolvedRule is the rule that applies to one key, after overrides and exceptions.
 type resolved struct {
-	rule          *bucket.Rule
-	blockedUntil  int64 // when an override's block ends, in Unix nanoseconds; 0 if not blocked
-	stricterUntil int64 // when the first override that tightens the rule ends; same unit, 0 if none
-	isExempt      bool  // the rule is off for this key, but not for keys in general
+	rule         *bucket.Rule
+	blockedUntil int64 // when an override's block ends, in Unix nanoseconds; 0 if not blocked
+	// stricterUntil is the earliest expiry of the overrides that make the rule stricter, in Unix
+	// nanoseconds, or 0 if there are none.
+	stricterUntil int64
+	isExempt      bool // the rule is off for this key, but not for keys in general
 }
 
 func (r resolved) pathIfOff() bucket.Path {
@@ -130,14 +135,18 @@ func (n *Node) overridesChanged(all []*pb.Override) {
 
 // resolver applies one set of overrides to one rule. It is cached in the rule's Memo.
 type resolver struct {
-	forAllKeys    resolved                        // with the overrides for the rule's name and plan
-	defaultResult resolved                        // forAllKeys with the kill switch applied
+	// forAllKeys is the rule after the overrides that name no key, without the kill switch.
+	forAllKeys resolved
+	// defaultResult is forAllKeys with the kill switch applied. Keys without an override or an
+	// exception of their own get this result.
+	defaultResult resolved
 	byKey         map[store.Digest][]*pb.Override // per-key overrides, lowest precedence first
 	killSwitches  []*pb.Override
-	variants      sync.Map // cache from variant to resolved
+	// cache maps each resolverCacheKey to its resolvedRule.
+	variants sync.Map
 }
 
-// variant is the cache key shared by all keys with the same overrides and exception.
+// resolverCacheKey is shared by all keys with the same overrides and exception.
 type variant struct {
 	key       store.Digest // zero if the key has no override
 	exception *exception.Exception

@@ -38,16 +38,18 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 		n.ignoredRefunds.Add(f.tokensToRefund())
 		return bucket.Decision{}, bucket.ErrClosed
 	case s.lacksReceipt:
-		// A negative Adjust has no receipt whose time limits what it can refund. Delivered late in
-		// a report, it could free the tokens of requests that came after it. So try only once.
+		// Try a negative Adjust only once, and never queue it for a report. It has no receipt whose
+		// time limits the refund, so a late delivery could free the tokens of requests that came
+		// after it.
 		a := f.attemptChange(ctx)
 		if a.result != decided {
 			return bucket.Decision{}, bucket.ErrNoOwner
 		}
 		return s.decision(a.verdict), nil
 	case mayBeUnreported:
-		// The standby C has admitted the request, and its report may not have reached the owner B.
-		// A refund sent straight to B could overtake the charge, and be lost in a full bucket.
+		// Queue the refund for a report. The request was admitted without the owner, which may not
+		// know of the charge yet. A direct refund could overtake the charge, and be lost in a full
+		// bucket.
 		return s.decision(f.recordRefund(s.chargeID())), nil
 	case s.original.Report != nil:
 		return s.decision(f.refundSlack(ctx, s.original.Report.(*slack.Report))), nil
@@ -55,7 +57,8 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 	return s.decision(f.sendRefund(ctx)), nil
 }
 
-// chargeID returns the ID of a degraded charge, or zero if the next owner might not know it.
+// chargeID returns the request ID of the degraded charge being settled. It returns zero if there is
+// none, or if the charge is so old that the owner may have forgotten the ID.
 func (s settlement) chargeID() (id transport.ID) {
 	if s.now.Sub(s.original.Time) < reports.ChargedIDTTL {
 		id, _ = s.original.ID.(transport.ID)
@@ -95,9 +98,9 @@ func (f forwarder) refundSlack(ctx context.Context, report *slack.Report) store.
 	if n.slack.Withdraw(report, f.tokensToRefund()) {
 		return store.Verdict{Allowed: true, BySlack: true, Charged: -f.tokensToRefund()}
 	}
-	// A admits a request by slack, and the owner B charges it only when A's report arrives. If that
-	// charge opens a window, A's decision lies before the window, and a refund with that date would
-	// return nothing. So date the charge by its report.
+	// Date the charge by when the owner applied the report, not by when slack admitted the request.
+	// If the charge opened a window, the admission lies before that window, and a refund with that
+	// date would return nothing.
 	dateCharge := func(o slack.Outcome) { f.request.Receipt.Age = f.createdAt.Sub(o.Time) }
 
 	// One timeout covers both waiting for the report and sending the refund.

@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file delivers a reset or a block to the owner. These have no fallback, because no failure
-// policy can stand in for the owner, so they are retried.
+// This file retries resets, blocks and slack reports. Unlike a Take, they can't be decided by a
+// failure policy.
 
 // sendChange sends a reset or a block to the key's owner, with retries. It fills in r.Rule and
 // r.Digest.
@@ -31,8 +31,8 @@ func (n *Node) sendChange(ctx context.Context, rule *bucket.Rule, key string, r 
 	return a.verdict, err
 }
 
-// changeTimeout is how long a block or a reset is retried. It is longer than the default
-// RequestTimeout, because no failure policy can replace the owner's answer.
+// changeTimeout is how long a block, a reset or a slack report is retried. It is longer than the
+// default RequestTimeout, because no failure policy can replace the owner's answer.
 const changeTimeout = time.Second
 
 // retry repeats the request until a replica decides, for up to changeTimeout after f was created.

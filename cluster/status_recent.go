@@ -59,14 +59,16 @@ const recentMinutes, lossMinutes = 5, 10
 // recentTotals keeps one sample of the cumulative counters for each of the last minutes. It is safe
 // for concurrent use.
 type recentTotals struct {
-	wake          idle.Signal // signaled after a decision with bucket.PathOff
+	// wake resumes sampling when a request arrives for a rule that is off.
+	wake          idle.Signal
 	degraded, off episode
 
 	mu     sync.Mutex
 	totals [lossMinutes + 1]RecentStatus // the newest first
 }
 
-// record extends the matching episode if a decision was degraded or its rule was off.
+// record updates the time of the latest degraded decision, or of the latest decision under a rule
+// that is off. It ignores other paths.
 func (r *recentTotals) record(path bucket.Path, now clock.Instant) {
 	switch path {
 	case bucket.PathStandby, bucket.PathPolicy:

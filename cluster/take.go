@@ -63,7 +63,9 @@ func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) reque
 	r := request{Request: op, resolved: n.resolve(s), subject: s, account: n.account(s), askedAt: n.now()}
 	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
 	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
-		r.MaxWait = 0 // reserve no turn: unenforced rules don't wait, and low priority goes last
+		// Don't reserve future tokens: an unenforced rule never waits, and a low-priority request
+		// must not queue ahead of others.
+		r.MaxWait = 0
 	}
 	return r
 }
@@ -72,8 +74,10 @@ func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) reque
 type scope uint8
 
 const (
-	wholeCall   scope = iota
-	partOfGroup       // TakeAll itself waits for identical pending requests
+	wholeCall scope = iota
+	// partOfGroup skips the wait for identical pending requests, which TakeAll does once for all
+	// its charges.
+	partOfGroup
 )
 
 // route tries each way to decide a request, cheapest first, and returns the first answer.
@@ -143,9 +147,9 @@ func (n *Node) decideIfOwner(r *store.Request, now clock.Instant, v *store.Verdi
 	return n.trustsOwnership(now) && n.store.Decide(r, now, v)
 }
 
-// trustsOwnership is false if other replicas may have taken over the partitions of this one. A's
-// machine is paused, and B takes over. When A resumes, its store still says that it is the owner,
-// and it would admit from stale buckets; see ownership/pause.go.
+// trustsOwnership returns false if the node has stopped, or was paused for so long that others may
+// have taken over its partitions. After such a pause the store still marks them as owned, and would
+// admit from stale buckets; see ownership/pause.go.
 func (n *Node) trustsOwnership(now clock.Instant) bool {
 	n.ownership.RecordAlive(now)
 	return n.isRunning() && !n.ownership.Suspended(now)

@@ -33,12 +33,12 @@ func (g chargeGroup) deniedCharges() (list []deniedCharge) {
 	return list
 }
 
-// joinProbe makes the whole TakeAll wait for identical pending requests, as described at
-// denials.Cache.Join. It uses the most recently denied key.
+// joinProbe limits how many identical TakeAll calls ask the owners at once during a flood; the
+// other calls wait here. It groups the calls by their most recently denied key.
 //
-// A flooded key gets one token back. Until a request has taken it, every peek at the key succeeds.
-// If only the Takes joined the probe, the whole flood would meanwhile ask the owners of all its
-// keys.
+// The wait must come before the peeks. When a flooded key gets a token back, every peek at it
+// succeeds until a request takes the token. Meanwhile the whole flood would ask the owners of all
+// its keys.
 func (g chargeGroup) joinProbe(ctx context.Context, denied []deniedCharge) *denials.Probe {
 	if len(denied) == 0 {
 		return nil

@@ -11,10 +11,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// maxWait is the longest that a request may wait for its turn.
+// maxWait is the longest that a caller of Wait may be queued.
 const maxWait = time.Hour
 
-// maxHeadroom caps the safety margin between a turn and the caller's deadline; see waitBudget.
+// maxHeadroom caps the safety margin between the end of a wait and the caller's deadline.
 const maxHeadroom = 250 * time.Millisecond
 
 // pollInterval is how often waiting callers check for a changed rule or a lifted block.
@@ -97,8 +97,8 @@ func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) err
 	return n.sleep(ctx, min(retryAfter, pollInterval))
 }
 
-// waitForTurn sleeps until a reserved turn. The turn is void if the rule changes earlier, or if the
-// key is blocked by then.
+// waitForTurn sleeps until the caller's turn, the time for which its tokens are reserved. It
+// returns false if the rule changes earlier, or if the key is blocked by then.
 func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
 	if delay == 0 {
 		return true, nil
@@ -132,7 +132,8 @@ func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err erro
 	return u.Blocked > 0, err
 }
 
-// cancelTurn refunds a reserved turn. If that fails, the turn stays unused, which is safe.
+// cancelTurn refunds the tokens reserved for a waiting caller. If that fails, they go unused, which
+// is safe.
 func (n *Node) cancelTurn(ctx context.Context, s subject, version ruleVersion, receipt bucket.Receipt) {
 	if n.versionOf(s).limits != version.limits {
 		// The limits changed, so the turn's time no longer identifies its position in the queue.

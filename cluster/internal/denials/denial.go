@@ -19,8 +19,10 @@ type denial struct {
 	// + RetryAfter, so that no request is denied for too long. Clients are told to wait until
 	// answered + RetryAfter, so that they don't retry too early.
 	asked, answered clock.Instant
-	epoch           int64 // the wall clock at time 0, for the ends of calendar windows
-	validity        validity
+	// epoch is the wall-clock time at clock.Instant 0. It is needed to compute when calendar
+	// windows end.
+	epoch    int64
+	validity validity
 }
 
 // validity says what a denial is still good for.
@@ -46,7 +48,8 @@ func (d *denial) canAnswer(r *store.Request, now clock.Instant) bool {
 
 // isInvalidatedBy reports whether an admission shows that the key has had tokens since the denial.
 func (d *denial) isInvalidatedBy(r *store.Request, v *store.Verdict, asked clock.Instant) bool {
-	// A sends two requests. B gives the last token to the first, but A reads that answer last.
+	// Ignore an admission that may predate the denial. For example, A sends two requests, and the
+	// owner gives the last token to the first, but A reads that answer last.
 	mayBeEarlier := asked < d.answered
 	showsTokens := r.Tokens > 0 || v.Remaining > 0
 	return showsTokens && !mayBeEarlier

@@ -1,7 +1,7 @@
 // Package denials caches the owner's last denial of each key. With it, an asker can deny the same
 // request again without a message, and recognize an exhausted key while the owner is silent.
 //
-//	defer cache.Leave(cache.Join(ctx, &request, asked, clock)) // waits during a flood
+//	defer cache.LeaveProbe(cache.JoinProbe(ctx, &request, asked, clock)) // may wait
 //	if !cache.Lookup(&request, asked, &verdict) {
 //		verdict = askOwner(&request)
 //		cache.Observe(&request, &verdict, asked, answered, epoch)
@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// maxAge bounds the time for which a key stays denied here after a refund or a reset
-	// by another replica.
+	// maxRepeatPeriod is how long a denial may be repeated without asking the owner. So a refund or
+	// a reset by another replica takes effect here within this time.
 	maxAge = 500 * time.Millisecond
 	// The cache is set-associative: the digest of a key selects its set. A full set evicts the key
 	// with the oldest denial.
@@ -35,16 +35,17 @@ const (
 type Cache struct{ sets [setCount]set }
 
 type set struct {
-	mu        sync.Mutex
-	entries   []*entry
-	changedAt clock.Instant // the time of the last ObserveChange
+	mu      sync.Mutex
+	entries []*entry
+	// changedAt is when this replica last settled, blocked or reset a key of this set.
+	changedAt clock.Instant
 }
 
 type entry struct {
 	key store.Digest
 	denial
-	// sharesDenials is true if identical requests may wait for a probe and share its denial. It is
-	// cleared when requests have waited for a probe that brought no denial.
+	// sharesDenials is true if identical requests may wait for those already asking the owner (the
+	// probe), and reuse their denial. It is cleared when such a wait brought no denial.
 	sharesDenials bool
 	probe         *Probe // the probe in flight, or nil
 }
@@ -130,8 +131,8 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 		return
 	}
 	if asked <= s.changedAt {
-		// The denial may be outdated: A asks B and then resets the key, but reads B's two answers
-		// in reverse order.
+		// Don't cache a denial that may predate our own change to the key. For example, A asks B
+		// and then resets the key, but reads B's two answers in reverse order.
 		return
 	}
 	if e == nil {
@@ -169,8 +170,8 @@ func isRepeatable(r *store.Request, v *store.Verdict) bool {
 	// begin.
 	hasBegun := r.Op == store.Take && int(v.Limit) >= len(r.Rule.Parts)-r.Rule.Penalties
 	isCounted := r.Rule.Penalties > 0 && !hasBegun
-	// The verdict ignores limits that the request could have waited for. So its RetryAfter is sure
-	// to be the longest of all limits only if it exceeds MaxWait.
+	// Repeat a denial only if its RetryAfter exceeds MaxWait. The verdict ignores limits that the
+	// request could have waited for, so a shorter RetryAfter may not be the longest of all limits.
 	isLongestWait := v.RetryAfter > r.MaxWait
 	return isLongestWait && !isCounted
 }

@@ -16,8 +16,9 @@ const (
 	// minProbeSize is the number of requests per key that may always ask the owner concurrently, so
 	// that an ordinary client never waits.
 	minProbeSize = 4
-	// maxProbeWaits bounds the probes that a request waits for. The first probe's denial may be too
-	// old for the request, but the second probe starts after the request arrived.
+	// maxProbeWaits is how many probes a request waits for before it asks the owner itself. Two
+	// suffice: the first probe's denial may have expired before the request arrived, but the second
+	// probe starts after its arrival.
 	maxProbeWaits = 2
 )
 
@@ -32,9 +33,10 @@ type Probe struct {
 	done chan struct{}
 }
 
-// Join adds a request to its key's probe, if it needs one. If the probe is full, Join waits until
-// the probe or ctx ends. The caller then tries Lookup with the time arrived, asks the owner on a
-// miss, and finally passes Join's result, which may be nil, to Leave.
+// JoinProbe limits how many identical requests ask the owner about a denied key at once. It adds
+// the request to the key's Probe, if it needs one. If the probe is full, it waits until the probe
+// or ctx ends. The caller then tries Lookup with the time arrived, asks the owner on a miss, and
+// finally passes the result, which may be nil, to LeaveProbe.
 func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instant, now func() clock.Instant) *Probe {
 	for range maxProbeWaits {
 		p, done := c.tryJoin(r, arrived, now())
@@ -77,7 +79,8 @@ func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <
 // needsProbe reports whether the cache can't answer r now, but r could share the next denial of an
 // identical request.
 func (e *entry) needsProbe(r *store.Request, arrived clock.Instant) bool {
-	wantsTurn := r.MaxWait > 0 // turns are given in the order of arrival
+	// A request that queues at the owner must not be held back here, or it would lose its position.
+	wantsTurn := r.MaxWait > 0
 	return e.sharesDenials && e.matches(r) && !wantsTurn && !e.canAnswer(r, arrived)
 }
 
@@ -93,8 +96,8 @@ func (d *denial) refilledRequests(now clock.Instant) float64 {
 	return tokens / float64(max(d.tokens, 1))
 }
 
-// Leave removes a request from the probe returned by Join, which may be nil. The last request to
-// leave wakes the waiters.
+// LeaveProbe removes a request from the probe returned by JoinProbe, which may be nil. The last
+// request to leave wakes the waiters.
 func (c *Cache) Leave(p *Probe) {
 	if p == nil {
 		return

@@ -82,8 +82,8 @@ func (t *Table) exchange(ctx context.Context, id replica.Incarnation) {
 	t.mu.Unlock()
 	answer, err := t.config.Call(ctx, id, table)
 	if err == nil {
-		// Ignore unreadable overrides here. They are counted when the member pushes its table to
-		// us.
+		// Ignore the error, which only lists unreadable overrides. They are logged and counted when
+		// the member pushes its own table to us.
 		_, _ = t.Merge(answer)
 	} else {
 		idle.Sleep(ctx, retryDelay)

@@ -74,7 +74,9 @@ type scope int
 const (
 	oneKey scope = iota
 	oneRule
-	allRules // never fills up, because each override replaces the previous one
+	// allRules is the scope of the kill switch. It never fills up, because each such override
+	// replaces the previous one.
+	allRules
 )
 
 func (e Entry) scope() scope {
@@ -254,7 +256,8 @@ func (t *Table) prune() {
 			t.entries[id] = e
 		}
 		if hasClockReturned := e.HasExpired && e.Until > now; hasClockReturned && e.Ended == 0 {
-			// End the override explicitly, or a replica that joins now would enforce it.
+			// The override expired here, and then the clock stepped back. End it explicitly, or a
+			// replica that joins now would enforce it.
 			t.end(e, []byte("a step of the clock"))
 			t.version++
 			t.Wake()
@@ -275,7 +278,8 @@ func (t *Table) prune() {
 }
 
 // trimTo keeps at most n of the entries that satisfy isChosen, dropping those that end first.
-// Expired entries are dropped before all others, because no old table can revive them.
+// Expired entries are dropped before all others: unlike an override that was ended early, an
+// expired one can't be revived by merging an outdated table.
 func (t *Table) trimTo(n int, isChosen func(Entry) bool) (dropped int) {
 	if t.count(isChosen) <= n {
 		return 0

@@ -25,9 +25,10 @@ func (t *Table) SetMembers(ids []replica.Incarnation) {
 // allowance returns this replica's part of the slack of a key. The parts of all members add up to
 // the slack.
 //
-// The remainder of the division goes to the members that follow the digest on the circle of ids. So
-// when a replica joins, no other allowance grows, and when one leaves, the others gain only what it
-// had. With digest % N the remainder would move to other replicas, which could spend it again.
+// The remainder of the division goes, one token each, to the members whose IDs follow the digest,
+// as in consistent hashing. So when a replica joins, no other allowance grows, and when one leaves,
+// the others gain only what it had. With digest % N the remainder would move to other replicas,
+// which could spend it again.
 func (m *members) allowance(slack int64, d store.Digest) int64 {
 	if m.self < 0 {
 		return 0

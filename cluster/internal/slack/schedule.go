@@ -11,17 +11,18 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// An urgent report is sent at once; any other waits for its owner's tick. In tick i of the wall
-// clock, all replicas report to member i mod N. So a replica sends ten batches a second in a
-// cluster of any size, and the owner receives all charges together and copies them to its standbys
-// once. A wrong clock only costs extra messages.
+// An urgent report is sent at once. Other reports follow a schedule: the wall clock is divided into
+// ticks, and in tick i all replicas report to member i mod N. So a replica sends ten batches a
+// second in a cluster of any size, and the owner receives all charges together and copies them to
+// its standbys once. A wrong clock only costs extra messages.
 
 const (
 	tick = 100 * time.Millisecond
 	// maxBatch bounds the reports sent together. It is well below the number of answers that an
 	// owner caches per asker, so a retried report is charged only once.
 	maxBatch = 512
-	// maxUrgent bounds the queue of urgent keys. Further reports wait for their tick.
+	// maxUrgentKeys bounds the queue of keys to report at once. If it is full, a report is sent on
+	// the regular schedule.
 	maxUrgent = 1024
 	// flushPollInterval is how often Flush checks for unconfirmed tokens.
 	flushPollInterval = time.Millisecond

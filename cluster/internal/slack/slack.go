@@ -64,9 +64,10 @@ type Table struct {
 	members atomic.Pointer[members]
 	shards  [shardCount]shard
 
-	openReports atomic.Int64      // the number of open reports
-	urgent      chan store.Digest // keys whose reports shouldn't wait for their tick
-	wake        idle.Signal       // wakes Run
+	openReports atomic.Int64 // the number of open reports
+	// urgent queues the keys whose reports must be sent at once, ahead of the regular schedule.
+	urgent chan store.Digest
+	wake   idle.Signal // wakes Run
 
 	unanswered atomic.Int64 // total tokens in reports that the owner didn't answer
 	warnings   warnings
@@ -160,8 +161,8 @@ func (k *key) isIdle(now clock.Instant) bool {
 	return k.open == nil && k.sent == nil && now >= k.tightUntil
 }
 
-// add adds a key. It returns nil if the shard is full. No key is evicted, because it would get its
-// allowance a second time.
+// add starts tracking a key. It returns nil if the shard is full: evicting another key would give
+// that key a fresh allowance.
 func (s *shard) add(d store.Digest, now clock.Instant) *key {
 	if now >= s.nextSweep {
 		s.sweep(now)
@@ -198,7 +199,7 @@ func (t *Table) Observe(r *store.Request, v store.Verdict, asked, now clock.Inst
 	}
 }
 
-// Block marks a key as tight for the length of a block that this replica has placed on it.
+// ObserveBlock marks a key as tight for the length of a block that this replica has placed on it.
 func (t *Table) Block(d store.Digest, length time.Duration, now clock.Instant) {
 	t.observe(d, length, 0, now)
 }

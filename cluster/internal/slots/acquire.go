@@ -17,10 +17,13 @@ const maxQueue = 10_000
 // A caller is a request that waits for the owner's answer or, in key.queue, for a free slot.
 // Table.mu guards all fields except done.
 type caller struct {
-	wantsSlot bool          // false if the caller only updates the owner's counts
+	// wantsSlot is false if the caller only sends this replica's counts to the owner, as after a
+	// release.
+	wantsSlot bool
 	askedAt   clock.Instant // when the caller arrived
-	limit     func() int64  // returns the current limit; set only for callers in key.queue
-	gone      bool          // the caller no longer waits
+	// limit returns the current concurrency limit. It is set only for callers in key.queue.
+	limit     func() int64
+	gone      bool // the caller no longer waits
 	answered  bool
 	granted   bool
 	remaining int64
@@ -95,7 +98,7 @@ func (t *Table) leaveQueue(k *key, c *caller) bool {
 }
 
 // AcquireShare takes a slot without asking the owner, if fewer than share requests of the key are
-// running on this replica. The next usage reports the request to the owner.
+// running on this replica. The owner learns of the request when this replica next sends its counts.
 func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaining int64, release func()) {
 	if share == 0 {
 		return false, 0, func() {} // don't add the key: after Close, nothing would delete it
@@ -115,7 +118,7 @@ func (t *Table) releaseOnce(k *key) func() {
 	return sync.OnceFunc(func() {
 		t.mu.Lock()
 		k.running--
-		if t.hasStopped() { // send nothing; our usage will expire at the owner
+		if t.hasStopped() { // send nothing; our counts will expire at the owner
 			if k.running == 0 { // delete the key here, since renew no longer runs
 				delete(t.keys[k.digest.Partition()], k.digest)
 			}

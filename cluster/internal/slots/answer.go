@@ -33,14 +33,15 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 	return appendAnswers(nil, answers...), err
 }
 
-// handleUsage records another replica's usage and returns the answer. The answer is undecided if
-// this replica can't grant the partition's slots, or holds a newer usage from the sender.
+// handleCounts records another replica's slot counts and returns the answer. The answer is
+// undecided if this replica can't grant the partition's slots, or holds newer counts from the
+// sender.
 func (t *Table) handleUsage(from replica.Incarnation, u usage, now clock.Instant) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.census.pending[u.Digest.Partition()] > 0 {
-		// Keep the sender's usage alive. With a long timeout, the usages collected by a census
-		// would otherwise expire before the census ends.
+		// Restart the TTL of the sender's stored counts. With a long Config.Timeout, the counts
+		// collected by a census would otherwise expire before the census ends.
 		t.getOrAddKey(u.Digest).extendUsage(from, now)
 	}
 	if !t.canGrant(u.Digest.Partition()) {
@@ -54,18 +55,18 @@ func (t *Table) handleUsage(from replica.Incarnation, u usage, now clock.Instant
 	return t.decide(t.getOrAddKey(u.Digest), u, now)
 }
 
-// extendUsage restarts the TTL of a replica's usage, if there is one.
+// restartTTL postpones the expiry of a replica's stored counts, if there are any.
 func (k *key) extendUsage(id replica.Incarnation, now clock.Instant) {
 	if i := k.indexOf(id); i >= 0 {
 		k.usages[i].Expire = now.Add(usageTTL)
 	}
 }
 
-// decide records a usage and grants the free slots: first to the queued callers of all replicas,
-// then to the callers counted in u.Wanted. t.mu is held.
+// recordAndGrant records a replica's counts and grants the free slots: first to the queued callers
+// of all replicas, then to that replica's callers that don't queue (Wanted). t.mu is held.
 func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 	if i := k.indexOf(u.Replica); i >= 0 && k.usages[i].Number == u.Number {
-		return k.answerTo(u.Replica, now) // a duplicate usage: repeat the lost answer
+		return k.answerTo(u.Replica, now) // a duplicate call: repeat the lost answer
 	}
 	if !k.recordUsage(u) {
 		return answer{}
@@ -79,7 +80,7 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 }
 
 // grantToWaiters grants free slots to the queued callers of all replicas, in order of arrival.
-// asker is the replica whose usage is being answered, or 0. t.mu is held.
+// asker is the replica whose call is being answered, or 0. t.mu is held.
 func (t *Table) grantToWaiters(k *key, asker replica.Incarnation, now clock.Instant) {
 	for {
 		if asker != t.Self {
@@ -98,7 +99,7 @@ func (t *Table) grantToWaiters(k *key, asker replica.Incarnation, now clock.Inst
 		u.Granted += granted
 		u.Waiting -= granted
 		switch id := u.Replica; id {
-		case asker: // the answer to the asker's usage will carry the slots
+		case asker: // the answer to the asker's call will carry the slots
 		case t.Self:
 			t.acceptGrants(k, k.answerTo(t.Self, now), nil, now)
 		default:
@@ -107,7 +108,7 @@ func (t *Table) grantToWaiters(k *key, asker replica.Incarnation, now clock.Inst
 	}
 }
 
-// firstInLine returns the usage of the replica whose caller has waited longest, or nil.
+// firstInLine returns the counts of the replica whose caller has waited longest, or nil.
 func (k *key) firstInLine() (first *usage) {
 	for i := range k.usages {
 		u := &k.usages[i]
@@ -128,7 +129,7 @@ func (k *key) runningEverywhere() (running int64) {
 	return running
 }
 
-// answerTo returns the answer to the last usage of a replica.
+// answerTo builds the answer to the latest counts that replica id sent.
 func (k *key) answerTo(id replica.Incarnation, now clock.Instant) answer {
 	a := answer{Decided: true, Digest: k.digest}
 	for _, u := range k.usages {
@@ -145,8 +146,8 @@ func (k *key) answerTo(id replica.Incarnation, now clock.Instant) answer {
 	return a
 }
 
-// pushGrants sends another replica the slots granted to its queued callers. The reply is that
-// replica's next usage, which may be granted further slots.
+// pushGrants sends another replica the slots granted to its queued callers. That replica replies
+// with its updated counts, and pushGrants repeats as long as it can grant more slots.
 func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 	t.mu.Lock()
 	a := k.answerTo(to, t.Now())
@@ -177,13 +178,13 @@ func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 	return nil
 }
 
-// indexOf returns the index of a replica's usage in k.usages, or -1.
+// indexOf returns the index of a replica's counts in k.counts, or -1.
 func (k *key) indexOf(id replica.Incarnation) int {
 	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == id })
 }
 
-// recordUsage stores u as the latest usage of its replica. It returns false if u or a newer usage
-// is already stored.
+// recordCounts stores the latest counts of a replica. It returns false if the same or newer counts
+// are already stored.
 func (k *key) recordUsage(u usage) bool {
 	switch i := k.indexOf(u.Replica); {
 	case i < 0:
@@ -196,8 +197,8 @@ func (k *key) recordUsage(u usage) bool {
 	return true
 }
 
-// Append appends all known usages of a partition to b. The next owner needs this list from the
-// previous owner or, after a crash, from all replicas. The previous owner must call Append after
+// Append appends all known slot counts of a partition to b. The next owner needs this list from the
+// previous owner or, after a crash, from all replicas. The previous owner must call it after
 // Config.Owned has become false, so that the list includes every granted slot.
 func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	t.mu.Lock()
@@ -214,8 +215,8 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	return b
 }
 
-// Merge adds the usages that Append encoded on another replica. Call it before Config.Owned becomes
-// true. It skips unreadable usages, and reports them in an unreadable.Items error.
+// Merge adds the counts that Append encoded on another replica. Call it before Config.Owned becomes
+// true. It skips unreadable counts, and reports them in an unreadable.Items error.
 func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 	uncounted, err := t.mergeUsages(b, now)
 	if len(uncounted) > 0 {
@@ -224,8 +225,8 @@ func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
 	return err
 }
 
-// mergeUsages records the usages encoded in b, which may span several partitions. It returns the
-// replicas whose usages may be missing because the sender's census was unfinished.
+// mergeUsages records the counts encoded in b, which may span several partitions. It returns the
+// replicas whose counts may be missing because the sender's census was unfinished.
 func (t *Table) mergeUsages(b []byte, now clock.Instant) (uncounted []replica.Incarnation, _ error) {
 	list, uncounted, err := decodeReadableUsages(b)
 	t.mu.Lock()

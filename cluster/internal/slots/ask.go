@@ -14,7 +14,7 @@ func (t *Table) retryBackoff(firstTry clock.Instant) time.Duration {
 	return max(2*time.Millisecond, t.Now().Sub(firstTry)/8)
 }
 
-// syncUsage schedules a call that sends the key's usage to the owner, and returns a caller that
+// syncUsage schedules a call that sends the key's counts to the owner, and returns a caller that
 // receives the answer. If wantsSlot is true, the call also asks for a slot without queueing.
 // t.mu is held.
 func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
@@ -24,8 +24,9 @@ func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
 	return c
 }
 
-// ask sends the key's usage to its owner on behalf of all pending callers. It does nothing while a
-// call is in flight; endCall then starts the next one. t.mu is held.
+// startCall sends the key's counts to its owner on behalf of all pending callers, or answers them
+// directly if this replica can grant the slots. It does nothing while a call is in flight; endCall
+// then starts the next one. t.mu is held.
 func (t *Table) ask(k *key) {
 	if k.hasCallInFlight() {
 		return
@@ -39,8 +40,8 @@ func (t *Table) ask(k *key) {
 	t.Go("slots", func() { t.send(t.Owner(p), []*key{k}) })
 }
 
-// prepareCall builds the usage for the next call about a key, and marks it and the pending callers
-// as in flight. t.mu is held.
+// prepareCall builds the counts for the next call about a key, and marks the counts and the pending
+// callers as in flight. t.mu is held.
 func (t *Table) prepareCall(k *key, now clock.Instant) {
 	k.inFlightCallers = slices.DeleteFunc(k.pendingCallers, func(c *caller) bool { return c.isObsolete(now) })
 	k.pendingCallers = nil
@@ -54,8 +55,8 @@ func (t *Table) prepareCall(k *key, now clock.Instant) {
 	k.inFlight = u
 }
 
-// newUsage returns this replica's current usage of a key under a new sequence number, which
-// invalidates all answers to earlier usages. t.mu is held.
+// issueCounts returns this replica's current counts for a key under a new sequence number. From
+// then on, answers with earlier numbers are ignored. t.mu is held.
 func (t *Table) newUsage(k *key, now clock.Instant) usage {
 	t.lastUsageNumber++
 	k.usageNumber, k.acceptedSlots = t.lastUsageNumber, 0
@@ -71,7 +72,7 @@ func (t *Table) newUsage(k *key, now clock.Instant) usage {
 	return u
 }
 
-// send sends the prepared usages of keys in one call, and applies the answers.
+// send sends the prepared counts of keys in one call, and applies the answers.
 func (t *Table) send(to replica.Incarnation, keys []*key) {
 	now := t.Now()
 	usages := make([]usage, len(keys))
@@ -98,8 +99,8 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 func (t *Table) endCall(k *key, a answer) {
 	asked, callers := k.inFlight, k.inFlightCallers
 	k.inFlight, k.inFlightCallers = usage{}, nil
-	// Discard the answer if we have issued a newer usage. A new owner may rely on the newer usage,
-	// which doesn't include the slots granted by this answer.
+	// Discard the answer if we issued newer counts during the call. The newer counts omit the slots
+	// that this answer grants, so a new owner that relies on them could grant the same slots again.
 	isVoid := k.usageNumber != asked.Number
 	if !a.Decided || isVoid {
 		k.pendingCallers = append(callers, k.pendingCallers...)
@@ -135,7 +136,9 @@ func (t *Table) askLater(k *key, pause time.Duration) {
 // acceptGrants hands the slots granted by a to the queue first, and then to callers. It returns the
 // number of slots left unused. t.mu is held.
 func (t *Table) acceptGrants(k *key, a answer, callers []*caller, now clock.Instant) (left int64) {
-	left = a.Granted - k.acceptedSlots // a second answer to a usage includes the slots of the first
+	// Granted is cumulative over all answers with this sequence number, so subtract the slots that
+	// were already accepted.
+	left = a.Granted - k.acceptedSlots
 	k.acceptedSlots = max(k.acceptedSlots, a.Granted)
 	// Callers that arrived after this time must wait behind a caller of another replica.
 	lastInTurn := now.Add(a.Before)
@@ -164,8 +167,9 @@ func (k *key) assignSlot(c *caller) {
 	k.running++
 }
 
-// acceptPushedGrants accepts slots that the owner sent with pushGrants. It returns this replica's
-// next usage for the reply, or nil if no usage is needed or a separate call carries it.
+// acceptPushedGrants accepts slots that the owner granted to queued callers without being asked. It
+// returns this replica's updated counts for the reply, or nil if the key is unknown or a separate
+// call carries the counts.
 func (t *Table) acceptPushedGrants(a answer) []usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -180,12 +184,12 @@ func (t *Table) acceptPushedGrants(a answer) []usage {
 	}
 	switch {
 	case unused > 0:
-		// Others may be waiting for these slots. The sender may no longer own the key when our
-		// reply arrives, so return them in a separate call, which is retried until an owner
-		// answers.
+		// Return the unused slots in a separate call, which is retried until an owner answers.
+		// Other replicas may be waiting for them, and our reply could reach a sender that no longer
+		// owns the key.
 		t.syncUsage(k, false)
 		return nil
-	case k.hasCallInFlight(): // a new usage would invalidate the answer to that call
+	case k.hasCallInFlight(): // new counts would invalidate the answer to that call
 		return nil
 	}
 	return []usage{t.newUsage(k, now).sentAt(now)}

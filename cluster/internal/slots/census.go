@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// After a crash, each member sends its usages to the next owner along with its consent to the
-// claim. AskOnly replicas take no part in claims, so the new owner collects their usages in a
+// After a crash, each member sends its counts to the next owner along with its consent to the
+// claim. AskOnly replicas take no part in claims, so the new owner collects their counts in a
 // census, and grants no slot until the census ends. If it hands the partition over in the meantime,
 // the next owner repeats the census.
 
@@ -48,14 +48,16 @@ func (t *Table) InCensus(partition int) bool {
 	return t.census.pending[partition] > 0
 }
 
-// StartCensus asks the given replicas for their usages in a partition, in the background. Call it
+// StartCensus asks the given replicas for their counts in a partition, in the background. Call it
 // before Config.Owned becomes true.
 func (t *Table) StartCensus(partition int, replicas []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.census
 	c.pending[partition]++
-	if len(c.partitions) > 0 { // take the union, since a former owner may name other replicas
+	// When joining a batch, ask the replicas of both lists. They can differ if one list came from a
+	// former owner's unfinished census.
+	if len(c.partitions) > 0 {
 		replicas = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.replicas, replicas))))
 	}
 	c.partitions, c.replicas = append(c.partitions, uint32(partition)), replicas
@@ -64,8 +66,8 @@ func (t *Table) StartCensus(partition int, replicas []replica.Incarnation) {
 	}
 }
 
-// runCensus collects the usages for the next batch of partitions. It doesn't wait for earlier
-// batches, because a vanished replica makes each batch run until its timeout.
+// runCensus collects the slot counts for the next batch of partitions. Batches run concurrently: a
+// vanished replica holds up each batch until its timeout, and these waits must not add up.
 func (t *Table) runCensus() {
 	time.Sleep(censusBatchDelay)
 	partitions, replicas := t.takeCensusBatch()
@@ -95,7 +97,7 @@ func (t *Table) endCensus(partitions []uint32) {
 
 func (t *Table) fetchUsages(id replica.Incarnation, request []byte) {
 	if usages, err := t.Call(id, CensusKind, request); err == nil {
-		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal resends unreadable usages
+		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal resends unreadable counts
 	}
 }
 

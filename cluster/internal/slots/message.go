@@ -12,58 +12,60 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// The kinds of calls. An asker sends usages and receives answers. An owner that grants slots to
-// waiting callers sends answers and receives usages.
+// The kinds of calls. An asker sends counts and receives answers. An owner that grants slots to
+// waiting callers sends answers and receives counts.
 const (
 	UsageKind  = uint8(pb.CallKind_CALL_SLOT_USAGES)
 	AnswerKind = uint8(pb.CallKind_CALL_SLOT_ANSWERS)
 	CensusKind = uint8(pb.CallKind_CALL_SLOT_CENSUS) // see census.go
 )
 
-// usage tells the owner of a key how many requests of a replica run and wait. The owner keeps the
-// last usage of each replica, and adds the slots that were granted since. The usages move with the
-// ownership of a partition. Times in messages are relative to the time of the message.
+// slotCounts tells the owner of a key how many requests are running and waiting on one replica. The
+// owner keeps the latest counts of each replica, and adds the slots that were granted since. The
+// counts move with the ownership of a partition. In a message, times are relative to when it was
+// sent.
 type usage struct {
 	Digest  store.Digest
 	Replica replica.Incarnation
-	Number  uint64 // sequence number; increases with each usage of the replica
+	Number  uint64 // sequence number; increases each time the replica issues counts
 	Limit   int64
 	Running int64         // requests that have a slot
 	Wanted  int64         // callers that want a slot now or not at all
 	Waiting int64         // callers that wait for a slot
 	Since   clock.Instant // when the longest-waiting caller arrived
-	Granted int64         // slots granted in answer to this usage; included in Running
-	Expire  clock.Instant // when the usage expires
+	Granted int64         // slots granted in answer to these counts; included in Running
+	Expire  clock.Instant // when the owner forgets these counts
 }
 
-// sentAt returns u with its times made relative to now, for sending.
+// sentAt returns the counts with their times made relative to now, for sending.
 func (u usage) sentAt(now clock.Instant) usage {
 	u.Since -= now
 	u.Expire -= now
 	return u
 }
 
-// receivedAt converts the relative times of a received usage to this replica's clock.
+// receivedAt converts the relative times of received counts to this replica's clock.
 func (u usage) receivedAt(now clock.Instant) usage {
 	u.Since += now
 	u.Expire += now
 	return u
 }
 
-// An answer is the owner's reply to a usage. The zero value is undecided.
+// An answer is the owner's reply to a replica's slotCounts. The zero value is undecided.
 type answer struct {
 	Decided bool
-	Owner   replica.Incarnation // if nothing was decided: the replica to ask next, or 0
+	// Owner is the replica to ask next if Decided is false, or 0 if unknown.
+	Owner   replica.Incarnation
 	Digest  store.Digest
-	Number  uint64 // sequence number of the usage being answered
-	Granted int64  // total slots granted in answer to that usage
+	Number  uint64 // sequence number of the counts being answered
+	Granted int64  // total slots granted in answer to those counts
 	// Before restricts the granted slots to callers that arrived by now+Before, because a caller of
 	// another replica is next in line. It is zero or negative.
 	Before time.Duration
 	Free   int64 // slots that are still free
 }
 
-// appendUsages appends encoded usages to b, which must be empty or hold an encoded list of usages.
+// appendUsages appends encoded counts to b, which must be empty or hold other encoded counts.
 func appendUsages(b []byte, usages ...usage) []byte {
 	var list pb.SlotUsages
 	for _, u := range usages {
@@ -76,7 +78,8 @@ func appendUsages(b []byte, usages ...usage) []byte {
 	return pb.Append(b, &list)
 }
 
-// appendUncounted appends the replicas whose usages may be missing from b.
+// appendUncounted appends the IDs of the replicas that an unfinished census is asking, whose counts
+// may therefore be missing from b.
 func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
 	var list pb.SlotUsages
 	for _, id := range replicas {
@@ -85,8 +88,8 @@ func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
 	return pb.Append(b, &list)
 }
 
-// decodeUsages decodes the usages of a call. It fails if any usage is unreadable, because answers
-// are matched to usages by position.
+// decodeCounts decodes the list of slotCounts in a call. It fails if any entry is unreadable,
+// because answers are matched to entries by position.
 func decodeUsages(b []byte) ([]usage, error) {
 	usages, _, err := decodeReadableUsages(b)
 	if err != nil {
@@ -95,7 +98,7 @@ func decodeUsages(b []byte) ([]usage, error) {
 	return usages, nil
 }
 
-// decodeReadableUsages decodes a list of usages. It skips unreadable ones, and reports them in an
+// decodeReadableUsages decodes a list of slotCounts. It skips unreadable ones, and reports them in an
 // unreadable.Items error.
 func decodeReadableUsages(b []byte) (usages []usage, uncounted []replica.Incarnation, err error) {
 	var list pb.SlotUsages

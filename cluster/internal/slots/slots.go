@@ -9,24 +9,24 @@
 //	remaining, release, err := table.Wait(ctx, digest, limit)
 //	defer release()
 //
-// A slot is the permission for one request to run. The owner of a key grants slots. Each
-// replica sends its usage of the key to the owner after each change, and again each second: the
-// numbers of running and waiting requests, and the time of the first waiting call. The owner
-// forgets a replica after 3 s without a message. So a crashed replica blocks neither slots nor the
-// queue.
+// A slot is the permission for one request to run. The owner of a key grants slots. Each replica
+// sends the owner its counts for the key (slotCounts; SlotUsage on the wire) after each change, and
+// again each second, as a renewal: the numbers of running and waiting requests, and the time of the
+// first waiting call. The owner forgets a replica after 3 s without a message. So a crashed replica
+// blocks neither slots nor the queue.
 //
 // Each replica keeps the queue of its own callers, and the owner compares the first callers of all
-// replicas. So the order survives the owner: usages travel with the ownership of a partition, and
-// after a crash each replica sends its usage to the next owner.
+// replicas. So the order survives the owner: counts travel with the ownership of a partition, and
+// after a crash each replica sends its counts to the next owner.
 //
 //	event at the owner          next message
-//	a usage arrives             the answer, with slots for this replica
-//	a slot is free for another  a second answer to the last usage of that replica, repeated until it arrives
+//	counts arrive               the answer, with slots for this replica
+//	a slot is free for another  a second answer to the last counts of that replica, repeated until it arrives
 //
-// A usage carries totals rather than deltas, so a duplicate message is harmless. The owner ignores
-// a usage that is older than the one it holds. A replica ignores the answer to any but its latest
-// usage, even if the latest went to another owner. So neither a late message nor a change of owner
-// causes a slot to be used twice. At most one call per key is in flight, and requests that arrive
+// Counts are totals rather than deltas, so a duplicate message is harmless. The owner ignores
+// counts that are older than those it holds. A replica accepts only answers to its latest counts,
+// even if the latest went to another owner. So neither a late message nor a change of owner causes
+// a slot to be used twice. At most one call per key is in flight, and requests that arrive
 // meanwhile share the next call.
 package slots
 
@@ -45,8 +45,8 @@ import (
 )
 
 const (
-	renewalInterval = time.Second         // how often a replica resends its usages
-	usageTTL        = 3 * renewalInterval // how long the owner keeps a usage that isn't renewed
+	renewalInterval = time.Second         // how often a replica resends its counts
+	usageTTL        = 3 * renewalInterval // how long the owner keeps counts that aren't renewed
 	// maxUsagesPerCall bounds the number of keys in one call.
 	maxUsagesPerCall = 1024
 )
@@ -74,19 +74,20 @@ type Config struct {
 	Stopped <-chan struct{}
 	// Timeout is the longest time that Acquire or a release waits for the owner.
 	Timeout time.Duration
-	// Lag extends Timeout and the TTL of usages while this replica is starved.
+	// Lag measures this replica's scheduling delay. While the replica is starved, the Table waits
+	// longer than Timeout, and slot counts expire later.
 	Lag *lag.Monitor
 }
 
 // Table tracks the running and waiting requests of this replica. For the keys that this replica
-// owns, it also holds the usages of all other replicas. All methods are safe for concurrent use.
+// owns, it also holds the counts of all other replicas. All methods are safe for concurrent use.
 type Table struct {
 	Config
 	wake idle.Signal // wakes Run when a key is added
 
 	mu              sync.Mutex
 	keys            [ring.Partitions]map[store.Digest]*key
-	lastUsageNumber uint64 // sequence number of this replica's latest usage of any key
+	lastUsageNumber uint64 // sequence number of this replica's latest counts for any key
 	census          census
 }
 
@@ -96,14 +97,16 @@ type key struct {
 	limit   int64
 	running int64     // requests that run on this replica
 	queue   []*caller // callers that wait for a slot, in the order of their calls
-	usages  []usage   // the latest usage of each replica, kept by the owner
+	usages  []usage   // the latest counts of each replica, kept by the owner
 
-	pendingCallers  []*caller     // callers that will share the next call to the owner
-	inFlightCallers []*caller     // callers that share the call in flight
-	inFlight        usage         // the usage sent in the call in flight, or zero
-	usageNumber     uint64        // sequence number of this replica's latest usage of the key
-	acceptedSlots   int64         // slots already accepted from answers to the latest usage
-	countedUntil    clock.Instant // when the owner stops counting this replica's requests
+	pendingCallers  []*caller // callers that will share the next call to the owner
+	inFlightCallers []*caller // callers that share the call in flight
+	inFlight        usage     // the counts sent in the call in flight, or zero
+	usageNumber     uint64    // sequence number of this replica's latest counts for the key
+	// acceptedSlots is how many slots the owner has granted so far in answer to the latest counts.
+	acceptedSlots int64
+	// countedUntil is the time until which the owner may believe that requests run or wait here.
+	countedUntil clock.Instant
 }
 
 // hasCallInFlight reports whether a call about the key awaits the owner's answer.
@@ -112,7 +115,7 @@ func (k *key) hasCallInFlight() bool { return k.inFlight.Number != 0 }
 // hasPendingCall reports whether a call about the key is in flight or about to start.
 func (k *key) hasPendingCall() bool { return k.hasCallInFlight() || len(k.pendingCallers) > 0 }
 
-// needsRenewal reports whether the owner needs this replica's usage: requests are running or
+// needsRenewal reports whether the owner needs this replica's counts: requests are running or
 // waiting here, or the owner may still be counting earlier ones.
 func (k *key) needsRenewal(now clock.Instant) bool {
 	return k.running > 0 || len(k.queue) > 0 || k.countedUntil > now
@@ -130,13 +133,13 @@ func (t *Table) hasStopped() bool {
 	}
 }
 
-// Run resends this replica's usages every second until ctx is done. It sleeps while the table is
+// Run resends this replica's counts every second until ctx is done. It sleeps while the table is
 // empty.
 func (t *Table) Run(ctx context.Context) {
 	idle.Repeat(ctx, t.wake, func() time.Duration { return t.renew(t.Now()) })
 }
 
-// renew sends this replica's usages to the owners, reassigns the slots of silent replicas, and
+// renew sends this replica's counts to the owners, reassigns the slots of silent replicas, and
 // deletes unused keys. It returns the delay until it must run again, or 0 if the table is empty.
 func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	calls := map[replica.Incarnation][]*key{}
@@ -160,8 +163,8 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 	return next.Sub(now)
 }
 
-// sendRenewal sends the prepared usages of keys. If a key turns out to have moved, it resends the
-// usage to the new owner at once. Otherwise each move would lose a renewal, and after two in a row
+// sendRenewal sends the prepared counts of keys. If a key turns out to have moved, it resends the
+// counts to the new owner at once. Otherwise each move would lose a renewal, and after two in a row
 // the owner would forget the running requests.
 func (t *Table) sendRenewal(to replica.Incarnation, keys []*key) {
 	t.send(to, keys)
@@ -192,7 +195,7 @@ func (t *Table) prepareResend(k *key) bool {
 
 // prepareRenewals prepares a call for each key of a partition that needs a renewal, and returns
 // those keys and the time at which it must run again. It also deletes unused keys and, on the
-// owner, reassigns the slots of expired usages.
+// owner, reassigns the slots of expired counts.
 func (t *Table) prepareRenewals(partition int, now clock.Instant) (due []*key, again clock.Instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -220,8 +223,8 @@ func (t *Table) prepareRenewals(partition int, now clock.Instant) (due []*key, a
 	return due, again
 }
 
-// nextExpiry returns the earliest time at which a usage with running or waiting requests expires,
-// or clock.Never.
+// nextExpiry returns the earliest expiry of any replica's counts that include running or waiting
+// requests, or clock.Never.
 func (k *key) nextExpiry() clock.Instant {
 	next := clock.Never
 	for _, u := range k.usages {

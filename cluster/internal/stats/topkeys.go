@@ -39,7 +39,8 @@ const (
 	Denied
 )
 
-// halfLife returns how often counts are halved. Usage decays slowly, because quotas span days.
+// halfLife returns how often counts are halved. Counts of used tokens decay slowly, because quotas
+// span days.
 func (k Kind) halfLife() time.Duration {
 	if k == Used {
 		return 24 * time.Hour
@@ -47,7 +48,8 @@ func (k Kind) halfLife() time.Duration {
 	return time.Hour
 }
 
-// TopKey has the fields of cluster.TopKey, which explains them.
+// TopKey is a key with its approximate count, which may be too high by up to MaxOvercount. Its
+// fields must match those of cluster.TopKey.
 type TopKey[R any] struct {
 	Rule                R
 	Key                 string
@@ -77,7 +79,8 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 	}
 }
 
-// Correct adjusts a key's usage up or down, if the key is being tracked. Like Add, it never blocks.
+// AdjustUsed adds tokens, which may be negative, to a tracked key's count of used tokens. Like Add,
+// it never blocks.
 func (t *TopKeys[R]) Correct(name string, digest store.Digest, tokens int64) {
 	if t.Size == 0 || !t.mu.TryLock() {
 		return
@@ -192,8 +195,9 @@ func (r *ranking[R]) siftDown(i int) {
 	}
 }
 
-// list returns the n keys with the highest guaranteed counts, Count - MaxOvercount. In a flood of
-// distinct keys, each has a high Count that it merely inherited.
+// list returns the top n keys, ranked by the lower bound of their counts, Count - MaxOvercount.
+// Ranking by Count would fail in a flood of distinct keys, where each inherits a high Count from
+// the key that it evicts.
 func (r *ranking[R]) list(n int, now clock.Instant) (keys []TopKey[R]) {
 	r.halve(now)
 	for _, c := range r.heap {
