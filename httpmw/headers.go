@@ -26,7 +26,8 @@ type headerWriter struct {
 // add sets the fields for a decision. List fields keep the elements of other rules.
 func (f *headerWriter) add(rule *bucket.Rule, d *bucket.Decision) {
 	rs, h := f.responses, f.header
-	if rule.Mode() != bucket.Enforce || d.WouldDeny { // the headers would make clients slow down
+	if rule.Mode() != bucket.Enforce || d.WouldDeny {
+		// Send no headers for a rule that isn't enforced, because clients would slow down for it.
 		return
 	}
 	if rs.Expose {

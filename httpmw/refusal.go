@@ -51,7 +51,8 @@ func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.D
 	case d.Undecided:
 		why.Status = http.StatusServiceUnavailable
 	case d.Impossible:
-		why.Status = http.StatusBadRequest // clients would repeat a 429 forever, and only a smaller request can pass
+		// Send 400, because only a smaller request can pass, and clients would retry a 429 forever.
+		why.Status = http.StatusBadRequest
 	}
 	req.setHeaders(w.Header(), d)
 	if d.Impossible {

@@ -13,10 +13,14 @@ import (
 type request struct {
 	middleware.Request[*http.Request]
 	limits *Limits
-	inner  *http.Request // request copy with this context, for key functions and the handler
+	// inner is the copy of the HTTP request that key functions and the handler receive. Its context
+	// is this struct.
+	inner *http.Request
 
-	isStatusAtEnd   bool // an RPC response has begun, and its real status follows the body
-	tentativeStatus int  // written status that an outer layer may still replace, or 0
+	isStatusAtEnd bool // an RPC response has begun, and its real status follows the body
+	// tentativeStatus is the handler's status if an outer layer such as http.TimeoutHandler may
+	// still replace it, and otherwise 0.
+	tentativeStatus int
 }
 
 // admit charges the request, and reports whether it may proceed. If not, admit writes the refusal.
@@ -124,10 +128,9 @@ func (req *request) isSettlementDeferred() bool { return req.isStatusAtEnd || re
 // statusClientClosed is the status of nginx and Connect for a request that the client has canceled.
 const statusClientClosed = 499
 
-// outcome returns the Outcome for a status that the handler wrote. It is marked Unseen if the
-// client may have interrupted the handler, by hanging up or with a timeout header: the resulting
-// error says nothing about the work done so far. Once the context has ended, not even a success
-// reaches the client.
+// outcome returns the Outcome for a status that the handler wrote. If the request was canceled or
+// timed out, it sets Unseen, which prevents a refund. Otherwise a client could get work done for
+// free by hanging up, or by asking for a short timeout.
 func (req *request) outcome(status int, h http.Header) middleware.Outcome {
 	gaveUp := status == statusClientClosed || status == http.StatusGatewayTimeout
 	return middleware.Outcome{Status: status, Failed: status >= http.StatusBadRequest, Response: h, Unseen: gaveUp || req.ContextErr() != nil}

@@ -8,12 +8,12 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// A call can wait in only one queue at a time. If the second one refuses it, its turn in the first
-// may stay unused, and keep others waiting. So a call does what Node.TakeAll does: it peeks at both
-// rules, and begins with the scarcer.
+// Rule and Requests each have a queue, and a call waits in one after the other. If the second
+// refuses the call, its turn in the first may be wasted. So a call peeks at both rules, and begins
+// with the one that is more likely to refuse it.
 
-// charge waits for the call's tokens under Rule, and for its turn under Requests. Requests sets the
-// stricter pace, so no wait may follow that turn, or requests would be sent in a burst.
+// charge waits for the call's tokens under Rule, and for its turn under Requests. It avoids waiting
+// after that turn, because calls that Requests has spaced out would bunch up again.
 func (c *call) charge(ctx context.Context) error {
 	if c.requests == nil {
 		return c.waitForTokens(ctx)
@@ -24,7 +24,9 @@ func (c *call) charge(ctx context.Context) error {
 	if err := c.waitForRequestTurn(ctx); err != nil {
 		return err
 	}
-	if !passesNow(c.peek(ctx, c.rule, c.cost)) { // costlier calls have taken the tokens meanwhile
+	if !passesNow(c.peek(ctx, c.rule, c.cost)) {
+		// Other calls took the tokens while this one waited for its turn under Requests. That turn
+		// must come after any wait for tokens, so give it back and start over.
 		c.refund(ctx, c.requestReceipt)
 		return c.chargeTokensFirst(ctx)
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// maxPauses bounds the number of keys in a pauseTable. Beyond that, an unconfirmed pause delays
-// only the call that was refused.
+// maxPauses bounds the number of keys in a pauseTable. A pause that doesn't fit delays other calls
+// only once the key's owner knows of it.
 const maxPauses = 1024
 
 // pauseTable holds the pauses that a key's owner may not know of, because the Block call is in

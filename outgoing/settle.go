@@ -58,7 +58,9 @@ func settlementOf(ctx context.Context) *settlement {
 
 func (s *settlement) record(c *call) {
 	if !c.hasCost {
-		return // for example a request for an access token, through another Transport
+		// Ignore calls without a Cost, so that one with the same context, such as a request for an
+		// access token, doesn't replace the charge to settle.
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

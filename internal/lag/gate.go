@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// maxGroupDuration is how long the handlers of one group may occupy the processors; after a slower
-// group the size is halved. It exceeds the throttling pause under a CPU limit, which is up to 100
-// ms.
+// maxGroupDuration is how long the requests that a Gate releases together may occupy the
+// processors, beyond the time that other work takes. After a slower group, the next is half as
+// large. It is above 100 ms, so that ordinary throttling under a CPU limit doesn't shrink the
+// groups.
 const maxGroupDuration = 150 * time.Millisecond
 
 // A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
@@ -27,11 +28,14 @@ const maxGroupDuration = 150 * time.Millisecond
 type Gate struct {
 	Monitor *Monitor
 
-	peakWait  Peak // the longest recent wait at the gate
-	groupSize int  // size of the next group; 0 means 1. Only releaseLoop uses it
+	peakWait Peak // the longest recent wait at the gate
+	// groupSize is how many callers are released together next; 0 means 1. Only releaseLoop uses
+	// it, so it needs no lock.
+	groupSize int
 
-	mu          sync.Mutex
-	waiting     list.List // a chan *sync.WaitGroup per caller, on which it receives its group
+	mu sync.Mutex
+	// waiting holds a chan *sync.WaitGroup for each waiting caller. A send releases the caller.
+	waiting     list.List
 	isReleasing bool
 }
 
@@ -88,7 +92,9 @@ func (g *Gate) releaseLoop() {
 		if n == 0 {
 			return
 		}
-		group.Wait() // once the group's last caller runs, most of its handlers have finished
+		// Wait until every released caller was scheduled. By then most of their handlers have
+		// finished, so this measures the group's work.
+		group.Wait()
 		took := time.Since(began)
 		otherWork := g.Monitor.Yield()
 		switch {

@@ -75,8 +75,8 @@ func (c calendar) timeLeft(t Time) int64 {
 	return int64(end.Sub(now))
 }
 
-// length returns the length of n windows starting at wall. It identifies the first window by the
-// time half a unit after wall, which tolerates clock skew between replicas.
+// length returns the length of n windows starting at wall. Clock skew may put wall just before the
+// boundary, so it looks up the first window by its middle.
 func (c calendar) length(wall, n int64) int64 {
 	middle := time.Unix(0, wall+int64(c.unit)/2)
 	return int64(c.windowStart(middle, int(n)).Sub(c.windowStart(middle, 0)))

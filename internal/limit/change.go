@@ -24,8 +24,9 @@ type Bucket struct {
 	State
 }
 
-// Under returns the bucket converted to p, if its usage fits into p. Otherwise the bucket has no
-// tokens under p. It then keeps its capacity, and refills at the rate of p if that is faster.
+// ConvertedTo returns the bucket converted to the limit p. If the usage exceeds p's capacity, the
+// bucket keeps its former capacity, so that the excess isn't a debt, and takes p's rate only if
+// that refills it sooner.
 func (b Bucket) Under(p *Part, t Time) Bucket {
 	if b.IsFull(t.Now) {
 		return Bucket{Part: p}
@@ -125,8 +126,8 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 	if fits || r.Tokens == 0 {
 		return charged
 	}
-	// The bucket's own limit may have admitted the request. Then the cost must not become a longer
-	// debt under p.
+	// The cost would cause a debt under p, but the request may have been admitted under the
+	// bucket's own limit. So charge it under whichever limit refills the bucket sooner.
 	own := b.Charge(n, t)
 	if own.Used(t)-b.Used(t) < n { // the bucket's own limit can't hold that much debt
 		return own.Merge(charged, t)

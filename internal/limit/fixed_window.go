@@ -73,13 +73,16 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	withNewCount := old.Spec
 	withNewCount.Count, withNewCount.Burst = f.Count, f.Burst
 	switch {
-	case withNewCount == f.Spec: // the window keeps its end, even if the clocks of replicas differ
+	case withNewCount == f.Spec:
+		// Only Count or Burst changed. Keep the window's end rather than recompute it from this
+		// replica's clock.
 	case f.FollowsClock() || old.FollowsClock():
 		// Don't keep the old start: a clock-aligned window began before its first request, so
 		// counting from there would return tokens for a time in which they weren't used.
 		end = t.Now + f.timeLeft(t)
 	default:
-		// If this end is in the past, each window that ended has returned Count tokens.
+		// The new end may be in the past. That is fine: current subtracts Count tokens for each
+		// window that has ended.
 		end = old.endAfter(end, -1, t) + f.Per
 	}
 	return f.state(used, end, t)

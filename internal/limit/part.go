@@ -9,7 +9,9 @@ import (
 
 // Part is one limit or penalty of a rule, ready for use.
 type Part struct {
-	ID       uint64 // distinguishes the buckets of one key; independent of Count and Burst
+	// ID distinguishes the buckets that one key has under a rule. It doesn't depend on Count or
+	// Burst, so a key keeps its bucket when they change.
+	ID       uint64
 	Spec     Spec
 	Reserved int64 // tokens that every request must leave in the bucket; at least 0
 	Algorithm
@@ -20,7 +22,7 @@ type Part struct {
 // SameSpec reports whether p and q have equal Specs. It costs one pointer comparison.
 func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 
-// Queues reports whether an allowed request waits until the earlier charges are back.
+// DelaysRequests reports whether an allowed request must wait for its turn, as in a leaky bucket.
 func (p *Part) Queues() bool { return p.Spec.Kind == LeakyBucket }
 
 // ExtraBytes returns the maximum memory that a state uses beyond the State struct.
@@ -77,8 +79,8 @@ func (p *Part) LeastWait(more, wait int64, t Time) int64 {
 // canHold reports whether a full bucket would allow a request for n tokens.
 func (p *Part) canHold(n int64) bool { return p.Spec.Burst > 0 && n <= p.Spec.Burst-p.Reserved }
 
-// Merge returns the state with the larger usage at the time t. Two states of one bucket meet only
-// after a network split. Merge is commutative, associative and idempotent.
+// Merge returns the state with the larger usage at the time t. It reconciles two copies of a bucket
+// that diverged, for example in a network split. Merge is commutative, associative and idempotent.
 func (p *Part) Merge(a, b State, t Time) State {
 	order := cmp.Or(
 		cmp.Compare(p.Used(a, t), p.Used(b, t)),

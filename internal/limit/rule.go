@@ -13,12 +13,12 @@ import (
 // MaxParts is the largest number of limits and penalties in a rule.
 const MaxParts = 8
 
-// Rule is the part of a rule that the owner of a key needs: IDs and parameters, but no names. It is
-// immutable.
+// Rule holds what the owner of a key needs to know about a rule: IDs and parameters, but no names.
+// It is immutable.
 type Rule struct {
 	Parts         []Part // the limits, then the penalties
 	Penalties     int    // the number of penalties at the end of Parts
-	IsLowPriority bool   // some limit has Reserved tokens
+	IsLowPriority bool   // requests must leave Part.Reserved tokens for other requests
 	Encoded       string // wire form, read by DecodeRule; equal for equivalent rules
 	// Slack is the number of tokens of a key that all askers together may admit before the owner
 	// knows. The owner doesn't need it, so it isn't encoded. Set it before the rule is used.

@@ -12,7 +12,7 @@ import (
 // large numbers, six single bytes and a zone.
 const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZoneLen)
 
-// code encodes or decodes one Part of Rule.Encoded.
+// encodeOrDecode writes p to c in the format of Rule.Encoded, or reads it if c.Reading is set.
 func (p *Part) code(c *wire.Codec, isPenalty *bool) {
 	wire.Fixed(c, &p.ID)
 	wire.Number(c, &p.Spec.Kind)

@@ -61,15 +61,19 @@ func (w *slidingWindow) Used(s State, t Time) int64 {
 	return p.current + p.previous - mulDiv(p.previous, p.elapsed, w.Per)
 }
 
-// Convert keeps the beginning of the window. So aligned windows with another Per are
-// not aligned until the bucket is full.
+// Convert implements Algorithm. It keeps the start of the current window, so after a conversion to
+// an aligned limit, the windows may stay unaligned until the bucket is full.
 func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*slidingWindow)
-	if !ok || old.Aligned && old.Per != w.Per { // see fixedWindow.Convert
+	if !ok || old.Aligned && old.Per != w.Per {
+		// Start a new window. An aligned window began before its first request, so keeping its
+		// start under another period could return tokens too early.
 		return w.Charge(State{}, from.Used(s, t), t)
 	}
 	p := old.pair(s, t)
-	if old.Per != w.Per { // fold in the previous window, whose weight would change
+	if old.Per != w.Per {
+		// Count all usage in the current window, because the new period would give the previous
+		// window another weight.
 		p = w.advance(windowPair{current: old.Used(s, t), elapsed: p.elapsed}, p.elapsed/w.Per)
 	}
 	return w.state(p, t)

@@ -7,7 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/wire"
 )
 
-// Code encodes or decodes the state. Check a state from another replica with Part.IsValidState.
+// EncodeOrDecode writes the state to c, or reads it if c.Reading is set. Check a state from another
+// replica with Part.IsValidState.
 func (s *State) Code(c *wire.Codec) {
 	wire.Time(c, &s.FullAt)
 	wire.Number(c, &s.Detail)

@@ -54,10 +54,9 @@ func (g *gcra) AddLate(s, late State, n int64, t Time) State {
 	return g.state(g.add(timeToFull(s, t.Now), g.sub(g.refillTime(n), back)), t.Now)
 }
 
-// Refund gives back at most the share 1 - Age/T of the charge. T is the time in which an empty
-// bucket becomes full. A busy bucket gets the share Age/T of its tokens back during the time Age,
-// so these tokens must not come back again. A longer memory of charges would allow exact refunds,
-// but a bucket stores only one point in time.
+// Refund gives back at most the fraction 1 - Age/T of the charge, where T is the time in which an
+// empty bucket becomes full. The rest is assumed to have refilled already, and must not come back
+// twice. This is an estimate, because a bucket doesn't store individual charges.
 func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
 	if int64(r.Age) >= g.fullBurst.nanos {
 		return s

@@ -41,9 +41,9 @@ func (s Spec) maxUsed() int64 {
 	return s.Count * windows
 }
 
-// isEarlierWindow reports whether a window that began lead nanoseconds before another is treated as
-// a separate, earlier window. A lead of up to 1% of Per is tolerated: the first request under a
-// monthly quota may well be reported after the second one opened the window.
+// isEarlierWindow reports whether a window that began lead nanoseconds before another is a
+// separate, earlier window. With a lead of up to 1% of Per, both count as the same window, because
+// a key's first request may be reported to the owner only after its second opened the window there.
 func (s Spec) isEarlierWindow(lead int64) bool { return lead > s.Per/100 }
 
 // maxTransit is the longest time that a bucket is assumed to spend in flight between replicas.
@@ -54,10 +54,10 @@ const maxTransit = int64(time.Second)
 func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 	age := int64(r.Age)
 	if r.HasMoved {
-		// Replicas exchange durations, so the transit time moved the window's start later, and the
-		// charge that opened the window would seem to belong to the previous one. Reduce the age to
-		// compensate, but only a little, because that also makes the last charges of the previous
-		// window refundable. See Bucket.MayIgnoreRefund.
+		// Treat the charge as slightly younger. When a bucket moves between replicas, its window
+		// shifts later by the transit time, so the charge that opened it would seem to belong to
+		// the previous window. Keep the correction small, because it also makes the last charges of
+		// the previous window refundable.
 		age -= min(maxTransit, s.Per/1000)
 	}
 	if age <= elapsed {
@@ -67,8 +67,8 @@ func (s Spec) windowsSince(r Receipt, elapsed int64) int64 {
 }
 
 // outstandingAfter returns how many tokens of a charge are still in use after the given number of
-// windows. Each window gives Count tokens back, the oldest first. If the bucket had a debt before
-// the charge, the number can be larger, but a Receipt doesn't say by how much.
+// windows, each of which gives Count tokens back. The result can be too low if the bucket already
+// had a debt, which a Receipt doesn't record.
 func (s Spec) outstandingAfter(tokens, windows int64) int64 {
 	if windows > tokens/s.Count {
 		return 0

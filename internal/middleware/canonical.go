@@ -39,9 +39,9 @@ func canonicalCredentials(value string) string {
 	return strings.ToUpper(scheme[:1]) + strings.ToLower(scheme[1:]) + " " + rest
 }
 
-// basicCredentials re-encodes a login in canonical base64, because decoders ignore the spare bits
-// of the last character. It returns "" for invalid base64, which each lenient server reads in its
-// own way.
+// basicCredentials re-encodes a login in canonical base64. Decoders ignore the spare bits of the
+// last character, so one login could otherwise have several keys. It returns "" for invalid base64,
+// because servers disagree on what that decodes to.
 func basicCredentials(encoded string) string {
 	login, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 // RemoteCharge is one charge for a request that another program serves, such as a proxy or a caller
 // of the JSON API.
 type RemoteCharge struct {
-	Rule   *bucket.Rule // must not be a concurrency limit: the request's end is never reported
+	// Rule must not be a concurrency limit, because nobody reports the end of the request.
+	Rule   *bucket.Rule
 	Key    string
 	Tokens int64 // may be negative only if Timing is Incurred
 	Timing Timing
@@ -36,7 +37,7 @@ const (
 // Waiter says who waits for the turn of a request under a leaky bucket.
 type Waiter int
 
-// The values of Waiter.
+// The values of WaitMode.
 const (
 	WaitHere    Waiter = iota // Admit blocks until the request's turn
 	CallerWaits               // Admit returns at once, and the caller forwards Delay
@@ -108,7 +109,8 @@ func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
 		return req.creditTokens(p), nil
 	}
 	limiter, rule := req.service.limiter, req.InForce(p)
-	if rule.Mode() == bucket.Shadow { // shadow mode doesn't charge requests that it would deny
+	if rule.Mode() == bucket.Shadow {
+		// Skip the charge if the rule would have denied the request, as shadow mode always does.
 		if d, err := limiter.Peek(req.Context, p.Rule, p.Key, 1); err == nil && d.WouldDeny {
 			return d, nil
 		}
@@ -122,8 +124,9 @@ func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
 	return limiter.Peek(req.Context, p.Rule, p.Key, 0)
 }
 
-// creditTokens applies the negative cost of p. On failure it returns a degraded admission rather
-// than an error, because the node keeps retrying, and the other parts still need their decisions.
+// creditTokens gives tokens back for a part with a negative cost. If that fails, it returns a
+// degraded admission rather than an error: the node retries the credit by itself, and an error
+// would fail the whole request.
 func (req *Request[R]) creditTokens(p *Part[R]) bucket.Decision {
 	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens)
 	if err != nil {

@@ -152,7 +152,7 @@ func (req *Request[R]) denyDelayed() {
 	}
 }
 
-// waitForTurn handles a leaky bucket's delay as req.waiter specifies. With WaitHere it sleeps until
+// waitForTurn handles a leaky bucket's delay as req.waitMode says. With WaitHere it sleeps until
 // the request's turn. It fails if the context ends first, or at once if the deadline is too early.
 func (req *Request[R]) waitForTurn() error {
 	if req.waiter == NobodyWaits {

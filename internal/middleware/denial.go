@@ -46,8 +46,9 @@ func (req *Request[R]) failedClosed(p *Part[R]) bool {
 	return p.Decision.Reason == bucket.ByPolicy && req.InForce(p).FailurePolicy() == bucket.Deny
 }
 
-// markDenied flags req and its outer requests as denied, so that outer limits can refund their
-// charges. It does nothing for a message, whose stream was admitted and stays charged.
+// markDenied records the denial in req and in the Requests of all enclosing middlewares, so that
+// their limits can refund it. It does nothing for a denied message of a gRPC stream, because the
+// stream itself was admitted and stays charged.
 func (req *Request[R]) markDenied() {
 	if req.IsMessage {
 		return

@@ -16,8 +16,8 @@ func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 		return
 	}
 	use := ruleUse{rule.Name(), rule.Plan(), key.Source.Text}
-	// Identify the list by the address of its first element. Variants of a rule that differ in
-	// priority share the list.
+	// Skip a list that was already checked. Compare the address of its first element rather than
+	// the rule, because a rule and its LowPriority variants share one list.
 	if checked, _ := req.service.checkedExceptions.Load(use); checked == &exceptions[0] {
 		return
 	}

@@ -35,15 +35,16 @@ const (
 	// pollInterval is the time between two peeks at the bucket. On each replica, only the request
 	// at the head of a key's queue polls.
 	pollInterval = 10 * time.Millisecond
-	// assumeSpentDelay is how long a timed-out request must have seen no tokens before it assumes
-	// that they are spent, and drains the spent bucket. A request that runs at least this long may
-	// have caused that by mistake, so it restores the spent bucket when it settles.
+	// assumeSpentDelay is how long a queued request must have polled in vain, when it times out, to
+	// conclude that the tokens are spent and won't be refunded. It then drains the spent bucket. A
+	// handler that runs this long may have merely held the tokens, so its request restores that
+	// bucket.
 	assumeSpentDelay = queueTimeout / 2
 )
 
 // hasSpentBucket reports whether the final costs of p are tracked in a second bucket, as they are
-// for advance charges under OnlyStatus. Under CostAfter most requests cost something, so a spent
-// bucket would double their messages and memory.
+// for advance charges under OnlyStatus. CostAfter gets no such bucket: most of its requests cost
+// something, so their messages and memory would double.
 func (p *Part[R]) hasSpentBucket() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
 
 // decideOrQueue decides the parts. If the request is denied only because running requests hold the
@@ -66,10 +67,11 @@ func (req *Request[R]) decideOrQueue() error {
 	defer leave()
 	lastSawTokens := time.Now() // when polling began or last found enough tokens
 	for ; p != nil; p = req.partAwaitingRefund() {
-		// Peek at 0 tokens, because for the denied cost the node would repeat the denial from its
-		// cache.
+		// Peek at 0 tokens to get a fresh answer. A Peek at the request's cost would only return
+		// the node's cached denial.
 		d, err := req.service.limiter.Peek(req.Context, p.Rule, p.Key, 0)
-		if err == nil && d.Reason == bucket.ByBlock { // the block began after the denial, and no refund ends it
+		if err == nil && d.Reason == bucket.ByBlock {
+			// The key was blocked meanwhile. Stop waiting, because no refund ends a block.
 			p.Decision = d
 			return nil
 		}
@@ -148,8 +150,8 @@ func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
 	}
 }
 
-// chargeSpentBucket adds a final cost to the spent bucket of p. An error is harmless; see
-// drainSpentBucket.
+// chargeSpentBucket adds a final cost to the spent bucket of p. If that fails, later requests
+// merely queue in vain before they are denied.
 func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(req.Context)
 	var d bucket.Decision

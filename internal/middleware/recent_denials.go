@@ -17,15 +17,16 @@ func (r *recentDenials) cell(rule, key string) (*atomic.Uint64, uint64) {
 	return &r[hash%uint64(len(r))], hash
 }
 
-// mayReorder reports whether req needs several sequential limiter calls whose order is free. It
-// isn't free with a shared penalty, which must be checked before tokens are taken.
+// mayReorder reports whether req makes several limiter calls, and may make them in any order. With
+// a shared penalty the order is fixed, because the penalty must be checked before tokens are taken.
 func (req *Request[R]) mayReorder() bool {
 	isPenalty := func(p *Part[R]) bool { return p.Limit.IsPenalty }
 	hasSeveral := len(req.Parts) > 1 && slices.ContainsFunc(req.Parts, (*Part[R]).isPeekOrAcquire)
 	return hasSeveral && !slices.ContainsFunc(req.Parts, isPenalty)
 }
 
-// recordDenials records which parts were denied for lack of tokens, for decideLastDenied.
+// recordDenials remembers which parts were denied for lack of tokens, so that the client's next
+// request checks those parts first.
 func (req *Request[R]) recordDenials() {
 	if !req.mayReorder() {
 		return
@@ -41,9 +42,9 @@ func (req *Request[R]) recordDenials() {
 	}
 }
 
-// decideLastDenied makes the limiter call that denied the client's previous request, ahead of the
-// other calls. The limiter repeats that denial from its cache, whereas an earlier Acquire or Peek
-// would cost network messages.
+// decideLastDenied decides the part that denied the client's previous request, ahead of the others.
+// The limiter will probably repeat that denial from its cache, which saves the network messages for
+// the other parts.
 func (req *Request[R]) decideLastDenied() error {
 	if !req.mayReorder() {
 		return nil

@@ -67,9 +67,9 @@ type Verdict struct {
 	Remaining  int64
 	RetryAfter time.Duration
 	ResetAfter time.Duration
-	Delay      time.Duration // how long an allowed request waits for its turn
+	Delay      time.Duration // time until the request's turn; for Settle, until a block ends
 	Charged    int64         // tokens charged; negative after a refund
-	// Late is how far the time of the decision was ahead of the caller's now; see shard.advance. It
-	// is not sent to other replicas.
+	// Late is how much later than the caller's now the decision was dated, because a request with a
+	// later time got the lock first. It is not sent to other replicas.
 	Late time.Duration
 }

@@ -23,8 +23,9 @@ func newBlockPart() limit.Part {
 	return r.Parts[0]
 }
 
-// blockID returns the bucket ID of a key's block. Its tag differs from the rule's, so blocks have
-// their own memory bound, and can be stored even while the rule is flooded with keys.
+// blockID returns the bucket ID of a key's block. It flips a bit of the tag that identifies the
+// rule, so blocks have their own memory bound, and can be stored even while the rule is flooded
+// with keys.
 func blockID(d Digest) Digest { return bucketID(Digest{d.Hi, d.Lo ^ 1<<63}, &blockPart) }
 
 // block denies all requests for a key for the given length of time. An existing longer block is

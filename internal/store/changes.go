@@ -6,17 +6,17 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// copyBuffers holds the buffers that Changes, CopySaved and receive reuse between calls.
+// copyBuffers holds the buffers that Changes, CopySaved and applyCopy reuse between calls.
 type copyBuffers struct {
 	mu      sync.Mutex // locked before a shard's mutex
 	writers [partitionsPerShard]copyWriter
 	records []record
 }
 
-// Changes calls each for every wanted partition that changed since the last call. The copy holds
-// the changed buckets, and is valid until each returns. Unwanted changes are discarded. wanted is
-// called for every changed bucket, with isSaved set if the change concerns snapshots. It must be
-// fast, because a shard is locked.
+// Changes passes the buckets that changed since the last call to the callback each, as one copy per
+// partition. The copy is valid until the callback returns. A change is discarded unless wanted
+// returns true for it; isSaved says whether it concerns snapshots. wanted must be fast, because a
+// shard is locked.
 func (s *Store) Changes(now clock.Instant, wanted func(partition int, isSaved bool) bool, each func(partition int, copy []byte)) {
 	c := &s.buffers
 	c.mu.Lock()

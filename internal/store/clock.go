@@ -22,9 +22,9 @@ func (s *Store) SetEpoch(epoch int64, now clock.Instant) {
 	}
 }
 
-// Realigned takes a copy that was made while the wall clock was ahead, and returns it as SetEpoch
-// would have left it. The result lacks the unreadable buckets, and the error is an
-// unreadable.Items.
+// RealignCopy corrects a copy that was made while the wall clock was ahead, so that its aligned and
+// calendar fixed windows end by the current clock. The result lacks the unreadable buckets, and the
+// error is an unreadable.Items.
 func (s *Store) Realigned(partition int, copy []byte, ahead time.Duration, now clock.Instant) ([]byte, error) {
 	if len(copy) == 0 {
 		return nil, nil

@@ -22,7 +22,7 @@ type record struct {
 	part *limit.Part // the Spec, set by readCopy; nil for a full bucket
 }
 
-// code writes or reads the record.
+// encodeOrDecode writes the record to c, or reads it if c.Reading is set.
 func (r *record) code(c *wire.Codec) {
 	wire.Fixed(c, &r.id.Hi)
 	wire.Fixed(c, &r.id.Lo)

@@ -21,9 +21,9 @@ func (d Digest) Partition() int { return int(d.Hi >> (64 - partitionBits)) }
 // Key is the secret key for digests. All replicas of a cluster derive equal Keys.
 type Key [16]byte
 
-// Digest returns 96 bits of the SipHash-2-4 (Aumasson and Bernstein 2012), and the tag of the rule.
-// The key of SipHash is k XOR rule. rule comes from the SHA-256 of the rule's name, so nobody can
-// choose the difference of two such keys.
+// Digest hashes a key under a rule. The result has 96 bits of SipHash-2-4 (Aumasson and Bernstein
+// 2012), and a 32-bit tag that identifies the rule. SipHash is keyed with k XOR rule. That allows
+// no related-key attack, because rule comes from the SHA-256 of the rule's name.
 func (k *Key) Digest(rule *[2]uint64, key string) Digest {
 	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // avoids copying the key
 	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8])^rule[0], binary.LittleEndian.Uint64(k[8:])^rule[1], bytes)

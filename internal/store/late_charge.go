@@ -17,7 +17,7 @@ type LateCharge struct {
 	Deltas []limit.State
 	// AlreadyCharged is how many of these tokens the store has already charged.
 	AlreadyCharged int64
-	// MaxBursts bounds the usage under each limit, in bursts.
+	// MaxBursts caps the resulting usage under each limit, in multiples of the limit's burst.
 	MaxBursts int64
 	// Only restricts the charge to these buckets. nil means all limits of the rule.
 	Only BucketSet
@@ -41,9 +41,9 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		}
 		current := b.before.Under(b.part, t)
 		if current.IsFull(t.Now) && b.part.OpensWindows() {
-			// The key may have had a window during the outage, so tell AddLate when that window
-			// ended. If the key's entry is gone, use the latest end of any window removed from the
-			// shard.
+			// Pass the end of the key's last window to AddLate, which forgives charges that may
+			// belong to that window. If the key's entry is gone, use the latest end of any window
+			// removed from the shard.
 			current.FullAt = min(t.Now, cmp.Or(b.before.FullAt, sh.lastWindowEnd))
 		}
 		used := current.Used(t)
@@ -53,7 +53,9 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		if current.IsUnder(b.part) {
 			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Deltas[i], tokens, t)})
 		} else {
-			b.set(current.Charge(tokens, t)) // a former limit can't interpret the times in c.Deltas
+			// The bucket is still under a former limit, for which c.Deltas isn't a valid state. So
+			// charge the tokens as if they were taken now.
+			b.set(current.Charge(tokens, t))
 		}
 		forgiven = max(forgiven, owed-(b.after.Used(t)-used))
 	}

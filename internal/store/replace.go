@@ -116,7 +116,7 @@ func (s *Store) merge(sh *shard, r *record, t limit.Time) {
 	}
 	if e := sh.find(r.id); e != nil {
 		b = s.load(sh, e).Merge(b, t)
-		flags &= e.spec // the result counts as restored only if both buckets do
+		flags &= e.spec // keep restoredFlag only if both buckets have it
 	}
 	s.replace(sh, r.id, b, flags, t.Now)
 }

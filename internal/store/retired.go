@@ -33,7 +33,7 @@ func (s *Store) Retire(partition int, copy []byte, made, now clock.Instant) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if len(copy) > 0 {
-		s.resize(sh, int64(now)) // free the slots of the removed buckets
+		s.resize(sh, int64(now)) // shrink the table, to make room for the copy
 	}
 	s.retired.put(partition, retiredCopy{slices.Clone(copy), made.Add(RetiredTTL)})
 	s.evictRetired()

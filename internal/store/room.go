@@ -9,24 +9,26 @@ import (
 const (
 	// reservedEntryBytes is the memory per entry in a table at its maximum load factor of 7/8.
 	reservedEntryBytes = 46
-	// evictSlots is the number of slots that makeRoom scans for full buckets to evict.
+	// evictScanLen is the number of table slots that makeRoom scans for full buckets to evict.
 	evictSlots = 16
 )
 
-// priority bounds the memory of one rule: a new bucket is stored only while the rule's buckets take
-// at most priority times the free memory. So no rule can take all memory, and the bound needs no
-// setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet Switches,
-// 1998).
+// memoryFactor bounds the memory of one rule: a new bucket is stored only while the rule's buckets
+// take at most this factor times the free memory. So no rule can take all memory, and the bound
+// needs no setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
+// Switches, 1998).
 type priority int
 
 const (
-	// newKey lets one flooded rule take 3/4 of the memory, and two rules 3/7 each.
+	// newKeyFactor applies to keys without a bucket. It lets one flooded rule take 3/4 of the
+	// memory, and two rules 3/7 each.
 	newKey priority = 3
-	// copiedKey applies to buckets from other replicas, and lets one rule take 5/6. It exceeds
-	// newKey, because the sender may reach its own bound a little later than this replica.
+	// copiedKeyFactor applies to buckets from other replicas, and lets one rule take 5/6. It
+	// exceeds newKeyFactor, so that copies still fit if their sender fills up a little later than
+	// this replica.
 	copiedKey priority = 5
-	// knownKey applies to additional buckets of a stored key, and to blocks. One rule can take
-	// 15/16.
+	// knownKeyFactor applies to additional buckets of a stored key, and to blocks. One rule can
+	// take 15/16.
 	knownKey priority = 15
 )
 
@@ -65,8 +67,8 @@ func (s *Store) hasRoom(id Digest, bytes int, p priority) bool {
 	return s.ruleBytes.of(id).Load() <= int64(p)*free
 }
 
-// hasRoomForPenalty reports whether write may store a penalty. Penalties are never shared: a few
-// denials would lock all keys of the bucket out.
+// hasRoomForPenalty reports whether the penalty bucket b can be stored. Unlike a limit, a penalty
+// never falls back to a shared bucket, where a few denials would lock out all keys that share it.
 func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64) bool {
 	if !b.isDirty || b.after.IsFull(now) || sh.find(b.id) != nil {
 		return true
@@ -115,10 +117,11 @@ func sharedID(d Digest, part *limit.Part) Digest {
 	return bucketID(Digest{partition, d.Lo & tagMask}, part)
 }
 
-// chooseShared returns the id of the shared bucket for the limit at index in its rule. As a shard
-// accumulates shared buckets, sharing gets coarser: first per rule, then per limit ID, then per
-// index. Shared buckets take up to an eighth of Config.MaxBytes in addition, and even the smallest
-// store has room for those of four limits.
+// chooseSharedID returns the ID of the shared bucket for a key that found no room under the limit
+// at index. Normally only keys of one rule share it. If the shard has too many shared buckets, all
+// rules with that limit ID do, and finally all limits at that index. Shared buckets take up to an
+// eighth of Config.MaxBytes in addition, and even the smallest store has room for those of four
+// limits.
 func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) Digest {
 	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
 	fits := func(times int) bool {

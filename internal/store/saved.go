@@ -13,8 +13,8 @@ import (
 // Shards is the number of shards in a Store. Partition p is in shard p % Shards.
 const Shards = shardCount
 
-// journal lists the buckets of saved limits that changed in an owned partition since its last
-// CopySaved. The zero journal means that the changes are unknown.
+// journal lists the buckets of an owned partition that changed since its last whole snapshot, so
+// that the next snapshot can write only those. The zero journal means that the changes are unknown.
 type journal struct {
 	since clock.Instant
 	ids   BucketSet
@@ -35,8 +35,8 @@ func (j *journal) add(id Digest, sh *shard) {
 
 func (sh *shard) journal(partition int) *journal { return &sh.journals[partition/shardCount] }
 
-// CopySaved calls each for every partition of a shard. The copy holds all buckets of saved limits,
-// and is valid until each returns.
+// CopySaved passes a snapshot of every partition in a shard to the callback each. The copy omits
+// limits shorter than Config.SnapshotMinPeriod, and is valid until the callback returns.
 func (s *Store) CopySaved(shard int, now clock.Instant, each func(partition int, copy []byte)) {
 	c := &s.buffers
 	c.mu.Lock()
@@ -76,7 +76,8 @@ func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, a
 	var w copyWriter
 	for id := range j.ids {
 		e := sh.find(id)
-		if e != nil && !s.specOf(e).isSaved { // the bucket's limit changed to one that isn't saved
+		if e != nil && !s.specOf(e).isSaved {
+			// Snapshots omit the bucket's new limit, so write the bucket as full.
 			e = nil
 		}
 		w.add(s, sh, id, e, int64(now))
@@ -87,8 +88,8 @@ func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, a
 // Patcher combines the results of CopySaved and CopyUnsaved. The zero Patcher is ready for use.
 type Patcher struct{ scratch *Store }
 
-// Patch applies changes, made age after the copy whole, and returns the updated whole copy. The
-// result omits unreadable buckets, and the error is an unreadable.Items.
+// Patch applies changes to a whole copy, and returns the result. age is the time from the whole
+// copy to the changes. The result omits unreadable buckets, and the error is an unreadable.Items.
 func (p *Patcher) Patch(partition int, whole, changes []byte, age time.Duration) ([]byte, error) {
 	if p.scratch == nil {
 		p.scratch = New(Config{})

@@ -23,12 +23,14 @@ type specs struct {
 	free    []uint32
 }
 
+// internedSpec is the store's single copy of a limit.Spec, which all entries with that Spec share.
 type spec struct {
 	limit.Part        // the ID is unset
 	encoded    []byte // wire form, read by limit.DecodeRule
 	isSaved    bool   // snapshots include its buckets; see Config.SnapshotMinPeriod
 	refs       atomic.Int64
-	ruleBytes  *atomic.Int64 // memory counter of the first rule that used the Spec
+	// ruleBytes is the counter that includes this Spec's memory: that of the first rule to use it.
+	ruleBytes *atomic.Int64
 }
 
 // specBytes is the memory of a spec, including its algorithm and its map entries.
@@ -76,7 +78,7 @@ func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 func (s *specs) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
 	rule, err := limit.NewRule([]limit.Part{{Spec: numbers}}, 0)
 	if err != nil {
-		panic(err) // impossible: the Spec comes from another rule
+		panic(err) // impossible: NewRule has accepted this Spec before
 	}
 	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSavedPeriod, ruleBytes: payer}
 	s.addBytes(added, +specBytes)

@@ -18,14 +18,16 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 
 // Stats describes the memory of a Store, and the effects of a lack of memory.
 type Stats struct {
-	Buckets  int   // buckets that are not full, or not swept yet
+	Buckets  int   // stored buckets, including full ones that await the next sweep
 	Shared   int   // how many of Buckets are shared by keys that found no room
 	Bytes    int   // memory of the buckets, their limits and the retired copies
-	MaxBytes int   // see Config
+	MaxBytes int   // Config.MaxBytes
 	Overflow int64 // requests that were decided by shared buckets
 	Owed     int64 // tokens that were charged although the bucket lacked them
-	Forgiven int64 // tokens that ChargeLate did not charge
-	Lost     int64 // copied buckets dropped for lack of room; a crash then refills them
+	Forgiven int64 // tokens that other replicas reported, but ChargeLate waived
+	// Lost counts the received buckets that were dropped for lack of memory. If their sender
+	// crashes, their usage is forgotten.
+	Lost int64
 }
 
 // Stats returns the current statistics. It locks each of 256 shards for some nanoseconds.

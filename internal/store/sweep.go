@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// Sweeps are at least 250 ms apart for each 16384 slots. So they cost 0.1% of a core, for any
-	// number of buckets.
+	// The time between sweeps grows by 250 ms for every 16384 hash table slots. So sweeping costs
+	// 0.1% of a core, for any number of buckets.
 	sweepInterval = 250 * time.Millisecond
 	sweepSlots    = 16 << 10
 	// maxSweepInterval bounds the time for which a full bucket takes memory.
 	maxSweepInterval = time.Minute
-	// slotsPerLock is the number of slots that Sweep scans before it releases a shard's lock.
+	// slotsPerLock is how many table slots Sweep scans before it releases a shard's lock.
 	slotsPerLock = 1024
 )
 

@@ -13,7 +13,7 @@ type entry struct {
 	fullAt int64  // limit.State.FullAt
 	detail uint64 // limit.State.Detail
 	before uint32 // limit.State.Before
-	spec   uint32 // number in Store.specs, and flags; 0 marks an empty slot
+	spec   uint32 // index into Store.specs, ORed with flags; 0 if the entry is unused
 }
 
 const (
@@ -24,14 +24,15 @@ const (
 	restoredFlag = 1 << 29 // the bucket comes from Merge, and no owner has changed the bucket since
 	specMask     = restoredFlag - 1
 
+	// copiedFlags are the flags that copies of a partition include.
 	copiedFlags = restoredFlag
 )
 
-// isLive reports whether the slot has a bucket that isn't full.
+// isLive reports whether e holds a bucket that isn't full.
 func (e *entry) isLive(now int64) bool { return e.spec != 0 && e.fullAt > now }
 
-// bucketID identifies the bucket of a key under one limit. The result has the same partition and
-// tag as d.
+// bucketID identifies the bucket of a key under one limit. The result keeps the bits of d that
+// identify the partition and the rule.
 func bucketID(d Digest, part *limit.Part) Digest {
 	return Digest{d.Hi, d.Lo ^ (part.ID^part.ID>>32)&^tagMask}
 }

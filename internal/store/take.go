@@ -39,8 +39,8 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 	}
 
 	for i := range len(k.limits) + len(k.penalties) {
-		// A denying limit charges nothing, but may have converted the bucket from a former limit.
-		// Store the conversion, because RetryAfter depends on it.
+		// A denial charges nothing. But if the limit was changed, the denial may have converted the
+		// bucket to the new limit. Store that bucket, because RetryAfter assumes the new rate.
 		b := k.at(i)
 		b.isDirty = waits[i] > 0 && b.isConverted(t)
 	}
@@ -63,7 +63,9 @@ func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t l
 		return 0, wait
 	}
 	current := b.before.Under(b.part, t)
-	if !current.IsUnder(b.part) { // queuing under the former limit would keep its rate forever
+	if !current.IsUnder(b.part) {
+		// The limit was changed, and the bucket still refills under the old one. Deny the request,
+		// because a queue that never empties would keep the old rate in force.
 		return 0, wait
 	}
 	_, turn := b.part.Take(current.State, tokens, t)
@@ -91,7 +93,8 @@ func (b *bucket) isConverted(t limit.Time) bool {
 // penalize commits the token that take charged to each penalty. A penalty that is now empty takes
 // effect at once, and may extend the verdict's RetryAfter.
 func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
-	if k.isShared { // other keys may have emptied the shared bucket
+	if k.isShared {
+		// Don't penalize this key, because other keys may have emptied the shared bucket.
 		return v
 	}
 	for i := range k.penalties {

@@ -65,8 +65,8 @@ func isLastTurn(b limit.Bucket, u turn, t limit.Time) bool {
 	if b.IsFull(t.Now) || !b.Part.CanOwe() {
 		return true
 	}
-	// A request has its turn when the debt is paid, or in a leaky bucket when only its own tokens
-	// are left.
+	// u is last if, by its time, the usage has fallen to the level at which a request may start: no
+	// debt, or in a leaky bucket only its own tokens. A later turn would keep the usage higher.
 	usedAtTurn := b.Part.Spec.Burst
 	if b.Part.Queues() {
 		usedAtTurn = min(u.tokens, usedAtTurn)

@@ -29,7 +29,8 @@ func (k keyBuckets) usage(r *Request, blocked time.Duration, t limit.Time) Usage
 	b := k.at(int(min(r.Tokens, int64(len(k.limits)+len(k.penalties)-1))))
 	current := b.before.Under(b.part, t)
 	if denied, wait := b.before.Take(b.part, 1, t); wait > 0 {
-		current = denied // no request passes, so the bucket may stay under a former limit
+		// Report the bucket as a denial would leave it, which may be under a former limit.
+		current = denied
 	}
 	_, reset := current.Left(b.part, t)
 	return Usage{Used: current.Used(t), Debt: current.Debt(t), ResetAfter: time.Duration(reset), Blocked: blocked, IsShared: isShared(b.id)}

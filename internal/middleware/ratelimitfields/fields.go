@@ -42,8 +42,9 @@ func FormatQuota(l bucket.Limit) string {
 func limitElement(d *bucket.Decision) element {
 	name := d.Limit.String()
 	text := quote(name) + ";r=" + FormatCount(d.Remaining)
-	// Omit t when a sliding window allowed the request. The estimate can be a whole window too
-	// long, and a client that obeyed it would lose half of its limit.
+	// Omit the parameter t, the time until more tokens arrive, if a sliding window allowed the
+	// request. Our estimate can be a whole window too long, and a client that obeyed it would lose
+	// half of its limit.
 	isVague := d.Allowed && d.Limit.Algorithm == bucket.SlidingWindow
 	if more, known := UntilMoreTokens(d); known && !isVague {
 		text += ";t=" + FormatCount(RoundUp(more, time.Second))
