@@ -66,8 +66,8 @@ type State uint8
 const (
 	None      State = iota // not the owner; the replica may have a copy
 	Owned                  // the owner; the replica decides requests
-	Sending                // a transfer is in flight, and the receiver hasn't answered
-	Uncertain              // the replica can't know the owner, and may have the latest buckets
+	Sending                // the former owner; the receiver hasn't answered its transfer
+	Uncertain              // a former owner that doesn't know whether there is a new owner
 )
 
 // String returns the name of the state in lower case.
@@ -81,11 +81,11 @@ type Kind uint8
 // The kinds of messages: three requests, then the answers. "The receiver" is always the receiver of
 // the request.
 const (
-	Transfer    Kind = iota + 1 // the receiver shall own the partition; comes with the buckets
+	Transfer    Kind = iota + 1 // hands the partition and its buckets to the receiver
 	Claim                       // the sender wants to own a partition without an owner
-	Query                       // an uncertain replica asks whether the receiver is the owner
+	Query                       // a former owner asks whether the receiver is now the owner
 	Accepted                    // answers Transfer: the receiver owns the partition
-	Rejected                    // answers Transfer: not accepted, now or later
+	Rejected                    // answers Transfer: the receiver refuses it, and any repetition of it
 	Forgotten                   // answers Transfer: the receiver can't know whether it accepted the transfer earlier
 	Consent                     // answers Claim: granted; comes with the receiver's copy of the buckets
 	OwnedHere                   // answers Claim and Query: the receiver is the owner
@@ -101,6 +101,8 @@ type Message struct {
 	From    replica.Incarnation
 	To      replica.Incarnation
 	Version Version // the version of the request, which the answer repeats
-	Latest  Version // answers only: the latest version that the receiver has seen
-	View    uint64  // Claim only: View.Hash of the sender
+	// Latest is set in answers. It is the latest version that the answering replica has seen.
+	Latest Version
+	// View is set in a Claim. It is the hash of the sender's view.
+	View uint64
 }

@@ -9,14 +9,18 @@ import (
 // Partition is one replica's handoff state for one partition. The zero value is the state of a new
 // replica. A Partition is not safe for concurrent use.
 type Partition struct {
-	state         State
-	version       Version // the latest version seen
-	fence         Version // transfers up to this version are rejected
-	sent          Version // Sending, Uncertain: the version at the end of the ownership
-	receiver      replica.Incarnation
-	accepted      []transfer // the latest transfer from each sender
-	lastForgotten Version    // the latest version removed from accepted
-	claim         *claim     // nil if no claim is in progress
+	state   State
+	version Version // the latest version seen
+	fence   Version // transfers up to this version are rejected
+	// sent is the version at which this replica stopped being the owner. Its Transfer and Query
+	// messages carry this version.
+	sent     Version
+	receiver replica.Incarnation
+	accepted []transfer // the latest accepted transfer from each sender
+	// lastForgotten is the version of the latest accepted transfer whose record was deleted because
+	// its sender departed.
+	lastForgotten Version
+	claim         *claim // nil if no claim is in progress
 }
 
 type transfer struct {
@@ -36,7 +40,7 @@ func (p *Partition) State() State { return p.state }
 // versions of all earlier owners, except after a split.
 func (p *Partition) Version() Version { return p.version }
 
-// Observe records the version of an owner, for example after a copy.
+// Observe raises the latest version seen to v, for example when an owner's copy arrives.
 func (p *Partition) Observe(v Version) { p.version = later(p.version, v) }
 
 // Claiming reports whether a claim is in progress.
@@ -62,10 +66,10 @@ func (p *Partition) StartClaim(v *replica.View) {
 	}
 	p.version = Version{p.version.Counter + 1, v.Self}
 	p.claim = &claim{version: p.version}
-	p.Force(v, v.Self) // the claimant consents itself
+	p.Force(v, v.Self) // count the claimant's own consent
 }
 
-// Awaits reports whether a claim lacks the consent of a member.
+// AwaitsConsent reports whether a claim is in progress and still needs the member's consent.
 func (p *Partition) Awaits(member replica.Incarnation) bool {
 	return p.claim != nil && !slices.Contains(p.claim.consented, member)
 }
@@ -94,8 +98,9 @@ func (p *Partition) ViewChanged(v *replica.View) {
 	})
 }
 
-// Pending returns the message to a replica that is due now, if any. The message stays due until
-// Receive gets an answer. An uncertain replica sends its query to likelyOwner.
+// Pending returns the message to send to the given replica now, if any. It keeps returning that
+// message until Receive gets an answer. In state Uncertain, the message is a Query, and goes only
+// to likelyOwner.
 func (p *Partition) Pending(v *replica.View, to, likelyOwner replica.Incarnation) (Message, bool) {
 	m := Message{From: v.Self, To: to, Version: p.sent}
 	switch {
@@ -113,9 +118,9 @@ func (p *Partition) Pending(v *replica.View, to, likelyOwner replica.Incarnation
 	return m, true
 }
 
-// Force counts a silent member as consenting, so that a dead link can't block a claim forever. The
-// silent member may be the owner. So Force may create a second owner, as a network split does, and
-// is only for members with a long silence. Force reports whether a claim waited for the member.
+// ForceConsent counts a silent member as consenting, so that a dead link can't block a claim
+// forever. It reports whether a claim was waiting for the member. Use it only after a long silence:
+// if the member is the owner, the claim creates a second owner, as a network split does.
 func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 	if !p.Awaits(silent) || !slices.Contains(v.Members, silent) {
 		return false

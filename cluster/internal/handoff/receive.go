@@ -6,14 +6,14 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 )
 
-// Effect is the effect of a message on the buckets of a partition.
+// Effect tells the caller of Receive what to do with the buckets in a message.
 type Effect uint8
 
 // The effects.
 const (
 	Nothing Effect = iota
-	Replace        // the ownership begins with the buckets of the message
-	Merge          // two owners have met: merge the buckets of the message with the local buckets
+	Replace        // this replica is now the owner: replace its buckets with those of the message
+	Merge          // both replicas were owners: merge the message's buckets into the local ones
 )
 
 // Receive handles a message, request or answer. The caller must send the answer unless the
@@ -41,7 +41,7 @@ func (p *Partition) Receive(v *replica.View, m Message) (answer Message, effect 
 	return answer, effect
 }
 
-// WouldOwn reports whether Receive would begin an ownership with a transfer.
+// WouldOwn reports whether receiving the transfer m would make this replica the new owner.
 func (p *Partition) WouldOwn(v *replica.View, m Message) bool {
 	isForUs := m.To == v.Self && !v.HasDeparted(m.From)
 	isNew := m.Version.After(p.acceptedFrom(m.From)) && m.Version.After(p.fence)
@@ -133,8 +133,9 @@ func (p *Partition) receiveClaimAnswer(v *replica.View, m Message) {
 		return
 	}
 	p.claim = nil
-	// The uncertain A has claimed the partition, and B answers that it is the owner. That ends A's
-	// uncertainty. A can't wait for B's transfer to do so: if A has no room, B keeps the partition.
+	// The former owner A, unsure whether there is a new owner, has claimed the partition, and B
+	// answers that it is the owner. A leaves the state Uncertain now. It can't wait for a transfer
+	// from B, because B keeps the partition if A is out of memory.
 	if p.state == Uncertain && m.Kind == OwnedHere {
 		p.state = None
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// CallKind is the kind of all calls of this package.
+// CallKind identifies this package's calls between replicas, so that they reach HandleCall.
 const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
 
 const (

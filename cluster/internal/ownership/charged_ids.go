@@ -8,11 +8,12 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// maxDecisions bounds the decisionQueue. An owner decides fewer requests between two copies.
+// maxDecisions bounds the decisionQueue. It is more than an owner can decide between two copies to
+// its standby, each of which empties the queue.
 const maxDecisions = 1 << 16
 
-// decisionQueue holds the IDs of the requests that the owner charged, until the next copy. Requests
-// can't call the Table directly; see chargeQueue.
+// decisionQueue holds the IDs of the requests that the owner charged, until the next copy to the
+// standby. Passing them to the Table directly could deadlock; see chargeQueue.
 type decisionQueue struct {
 	mu      sync.Mutex
 	waiting []decision
@@ -34,9 +35,9 @@ func (o *Ownership) DecideForPeer(ex *transport.Exchange, now clock.Instant) (is
 }
 
 func (o *Ownership) recordDecision(ex *transport.Exchange) {
-	// A copy carries a request's ID and tokens, but not the time of its turn in a queue. Without
-	// that, the next owner could neither repeat the answer nor refund the turn, so turns are left
-	// out.
+	// Skip requests that were told to wait for their turn. A copy carries a request's ID and
+	// tokens, but not the time of its turn, which the next owner would need to repeat the answer or
+	// to refund the request.
 	isTurn := ex.Request.MaxWait > 0 && ex.Verdict.Delay > 0
 	if ex.Verdict.Charged <= 0 || isTurn {
 		return

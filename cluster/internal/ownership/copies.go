@@ -55,23 +55,23 @@ func (o *Ownership) partitionsNeedingStandby() []int {
 func (o *Ownership) chooseStandby(i int) (waits bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// The whole copy will contain the latest charges, so it must name their IDs too. They can't be
-	// left for the next changes: a full outbox drops those, and after a crash the standby would
-	// charge the reports about these requests again.
+	// Collect the IDs of the latest charges first, because the whole copy will contain those
+	// charges. Sending the IDs later isn't safe: a full outbox would drop them, and after a crash
+	// the standby would charge the requests again when they are reported.
 	o.collectDecisions(o.Now())
 	return o.table.ChooseStandby(i, o.Now())
 }
 
-// collectChanges puts all changes into the outboxes, and records whether a snapshot is due. o.mu is
-// held.
+// collectChanges queues all changed buckets for their standbys, and records whether a snapshot is
+// due. o.mu is held.
 func (o *Ownership) collectChanges() {
 	now := o.Now()
 	o.collectDecisions(now) // collect most decisions now, while no shard is locked
 	wanted := func(i int, isSaved bool) bool {
-		// Requests go on meanwhile. Only here, under the shard's lock, do the collected IDs match
-		// the charges in the copy. That matters if this replica crashes and the standby B gets a
-		// report about one of the requests: with the charge but not its ID, B would count it twice,
-		// and with the ID but not its charge, not at all.
+		// Collect the remaining IDs under the shard's lock, so that they match the charges in the
+		// copy exactly. That matters if this replica crashes and the standby B gets a report about
+		// one of the requests: with the charge but not its ID, B would count it twice, and with the
+		// ID but not its charge, not at all.
 		o.collectDecisions(now)
 		if isSaved {
 			o.markUnsaved()

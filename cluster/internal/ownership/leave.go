@@ -14,9 +14,10 @@ import (
 
 const (
 	leaveInterval = 10 * time.Millisecond
-	// aloneTimeout is how long HandOver keeps trying while no staying member is reachable.
+	// aloneTimeout is how long HandOver keeps trying while all other members are unreachable or
+	// leaving.
 	aloneTimeout = time.Second
-	// passOnTimeout bounds PassOnRetired.
+	// passOnTimeout is how long a leaving replica may spend passing its retired copies to a member.
 	passOnTimeout = time.Second
 )
 
@@ -25,8 +26,8 @@ var (
 	errReplaced   = errors.New("a newer replica has taken the name")
 )
 
-// HandOver waits until the cluster no longer needs this replica. View.Leaving must be set before,
-// or soon.
+// HandOver waits until the cluster no longer needs this replica. It makes progress only once
+// SetView has been called with View.Leaving set.
 //
 // Every partition, copy and report must reach an owner; otherwise the result is an error. That
 // includes the copy of an owner that has just crashed. Then HandOver waits until those owners have
@@ -47,7 +48,7 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 		if now.Sub(lastReachable) > aloneTimeout {
 			err = errNoReceiver
 		}
-		if latest.IsReplaced { // the members now ignore this replica, so keep the previous counts
+		if latest.IsReplaced { // a newer replica took our name, so the latest counts mean nothing
 			err = errReplaced
 		} else {
 			left = latest
@@ -73,9 +74,9 @@ func (o *Ownership) unfinished(now clock.Instant) partition.Unfinished {
 	return o.table.Unfinished(now)
 }
 
-// PassOnRetired gives an old member the copies that this replica still has after HandOver, in case
-// a new release crashes and takes all newer copies with it. It tries once, because nothing else
-// depends on them.
+// PassOnRetired sends the copies that remain after HandOver to a long-running member, in case the
+// replicas of a new release crash and lose all newer copies. It tries only once, because these
+// copies are just a last resort.
 func (o *Ownership) PassOnRetired(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, passOnTimeout)
 	defer cancel()

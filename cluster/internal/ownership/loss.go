@@ -14,8 +14,10 @@ import (
 
 // losses tracks lost partitions and unreadable items, for the metrics and the log.
 type losses struct {
-	count          int64           // total number of lost partitions, logged or not
-	awaitingReload map[int]error   // partitions taken over without a current copy; a snapshot may fill them
+	count int64 // total number of lost partitions, logged or not
+	// awaitingReload holds the partitions that were taken over without a current copy, each with
+	// the reason. They count as lost unless a snapshot restores them.
+	awaitingReload map[int]error
 	unlogged       map[error][]int // lost partitions not yet logged, keyed by reason
 
 	nextWarning clock.Instant // the earliest time of the next warning about unreadable items
@@ -23,7 +25,8 @@ type losses struct {
 }
 
 // recordLossUnlessSaved records the loss of partition i. If a snapshot may still have the buckets,
-// it schedules a reload instead, and Refill decides. o.mu is held.
+// it schedules a reload of the snapshots instead, and the loss is recorded only if they lack the
+// partition. o.mu is held.
 func (o *Ownership) recordLossUnlessSaved(i int, reason error) {
 	if !o.SavesSnapshots || errors.Is(reason, store.ErrNoRoom) {
 		o.recordLoss(i, reason)
@@ -82,8 +85,8 @@ func (o *Ownership) logLosses() {
 	}
 }
 
-// warningInterval is the shortest time between two warnings about unreadable items. The bucket of a
-// busy key arrives ten times a second.
+// warningInterval is the shortest time between two warnings about unreadable items. Without it, one
+// unreadable bucket of a busy key would cause ten warnings a second.
 const warningInterval = time.Minute
 
 // SkipUnreadable counts and logs the unreadable items in err, and returns the other errors.

@@ -13,7 +13,8 @@ import (
 // This file sends all messages except copies: claims, transfers and reports.
 
 const (
-	// moveInterval is the time between two scans for due messages, while any partition is active.
+	// moveInterval is the time between two scans for messages to send, while any partition has
+	// unfinished work.
 	moveInterval = 50 * time.Millisecond
 	// reportInterval is the shortest time between two scans triggered by new charges.
 	reportInterval = 5 * time.Millisecond
@@ -25,7 +26,7 @@ const (
 	delayPerByte = 500 * time.Nanosecond
 )
 
-// moveLoop sends the due messages. It sleeps while no partition is active.
+// moveLoop sends claims, transfers and reports. It sleeps while no partition has unfinished work.
 func (o *Ownership) moveLoop(ctx context.Context) {
 	for idle.Wait(ctx, o.movesDue) {
 		for ctx.Err() == nil {
@@ -38,7 +39,8 @@ func (o *Ownership) moveLoop(ctx context.Context) {
 	}
 }
 
-// reportLoop wakes moveLoop once for many charges, because moveLoop scans all partitions.
+// reportLoop wakes moveLoop when there are new charges to report. It does so at most once per
+// reportInterval, because each wakeup scans all partitions.
 func (o *Ownership) reportLoop(ctx context.Context) {
 	for idle.Wait(ctx, o.reportsDue) {
 		o.movesDue.Send()

@@ -3,7 +3,7 @@
 // I/O.
 //
 // It runs the goroutines and makes the calls, and decides only what concerns the whole process:
-// whether it was paused, and when a leaver gives up.
+// whether it was paused, and when a leaving replica gives up its handover.
 //
 //	o := ownership.New(ownership.Config{Self: incarnation, Store: store, ...})
 //	o.SetView(view)     // after each change of the members
@@ -37,19 +37,22 @@ type Config struct {
 	Store          *store.Store // must track changes; see store.Config
 	Answers        *transport.AnswerCache
 	Slots          Slots
-	SavesSnapshots bool          // the replica has snapshots, and calls the methods in snapshots.go
-	Reload         func()        // schedules a call of Refill if SavesSnapshots; must not block
-	Checks         bool          // verify the invariants after each step; for tests
-	ConnectDelay   time.Duration // extra time for distant replicas to connect to a new member
+	SavesSnapshots bool // snapshots are enabled
+	// ReloadSnapshots schedules a call of Refill, which loads the other replicas' snapshots. It is
+	// used only if SavesSnapshots is set, and must not block.
+	Reload       func()
+	Checks       bool          // verify the invariants after each step; for tests
+	ConnectDelay time.Duration // extra time for distant replicas to connect to a new member
 
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the
 	// payload. The timeout grows if either replica is overloaded.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error)
-	// SilentSince returns transport.Health.SilentSince of a member.
+	// SilentSince returns the time of a silent member's last sign of life, or 0 if the member isn't
+	// silent.
 	SilentSince func(replica.Incarnation) clock.Instant
 	// HasStayedMember asks the members whether this replica has been a member without interruption.
 	HasStayedMember func() bool
-	// IsCutOff returns transport.Health.IsCutOff of a member.
+	// IsCutOff reports whether a silent member is unreachable rather than slow.
 	IsCutOff func(replica.Incarnation) bool
 	Now      func() clock.Instant
 	Go       func(name string, f func())
@@ -72,7 +75,7 @@ type Ownership struct {
 
 	// Requests use these fields without holding mu.
 	*partition.Routes
-	arrival   atomic.Value // the chan struct{} that Arrival returns
+	arrival   atomic.Value // a chan struct{}, closed and replaced when a partition arrives
 	lastAlive atomic.Int64 // the clock.Instant at which the process was last seen running
 	charges   chargeQueue
 	decisions decisionQueue
@@ -86,7 +89,7 @@ type Ownership struct {
 	progress       saveProgress
 	losses         losses
 	suspensions    int64
-	ignoredRefunds int64 // tokens in reports that the owner couldn't give back
+	ignoredRefunds int64 // tokens of reported refunds that couldn't be applied
 }
 
 // New returns an Ownership that owns nothing.

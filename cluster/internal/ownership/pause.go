@@ -10,8 +10,8 @@ import (
 
 const (
 	watchdogInterval = 250 * time.Millisecond
-	// maxPause is how long the process may be paused and keep its partitions. The cluster waits at
-	// least this long before it takes over a silent replica's partitions.
+	// maxPause is the longest pause after which the process may assume that it still owns its
+	// partitions. The cluster waits at least this long before it takes over from a silent replica.
 	maxPause = time.Second
 )
 
@@ -45,10 +45,9 @@ func (o *Ownership) Suspended(now clock.Instant) bool {
 	return last != 0 && now.Sub(last) > watchdogInterval+maxPause
 }
 
-// RecordAlive updates lastAlive from a request if watchdogLoop is late. In an overloaded process,
-// watchdogLoop can wait for seconds while requests keep running. Each of them proves that the
-// machine is up and the port is open, so that no member has taken over, and the replica needn't
-// claim its partitions again.
+// RecordAlive lets a request record that the process is running, so that overload isn't mistaken
+// for a pause. Under overload, watchdogLoop can be seconds late while requests keep running. They
+// prove that the machine is up and the port is open, so no member has taken over.
 func (o *Ownership) RecordAlive(now clock.Instant) {
 	last := o.lastAliveAt()
 	isLate := last != 0 && now.Sub(last) > watchdogInterval

@@ -16,13 +16,14 @@ import (
 
 // This file implements the methods that package snapshots calls.
 
-// maxSiblingAge keeps sums of times within an int64.
+// maxSiblingAge caps the age of a copy read from a snapshot, so that time arithmetic can't
+// overflow.
 const maxSiblingAge = 366 * 24 * time.Hour
 
 // saveProgress tracks which changes aren't in the storage yet. Snapshots are numbered from 1.
 type saveProgress struct {
 	hasUnsaved   bool // there are changes since the last snapshot began
-	begun, saved int  // the last snapshot that has begun, and the last one in the storage
+	begun, saved int  // numbers of the last snapshot started and the last one stored
 	// firstComplete holds, for each partition, the number of the first snapshot that includes all
 	// buckets that this replica acquired or merged.
 	firstComplete [ring.Partitions]int
@@ -51,9 +52,10 @@ func (o *Ownership) HasUnsaved() bool {
 	return o.progress.hasUnsaved
 }
 
-// CopyAll yields a whole snapshot, for Restore: the buckets of all long limits for which this
-// replica may be the last holder. There are at most store.Shards parts, and each but the last has
-// at least partBytes. The caller must then call Saved or SaveAgain.
+// CopyAll yields a whole snapshot in parts, for Restore. It covers the partitions of which this
+// replica may be the last holder, and the limits whose periods are long enough to be saved. There
+// are at most store.Shards parts, and each but the last has at least partBytes. The caller must
+// then call Saved or SaveAgain.
 func (o *Ownership) CopyAll(partBytes int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		o.beginSnapshot()
@@ -109,7 +111,7 @@ func (o *Ownership) CopyChanges(maxBytes int) (changes []byte) {
 func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.collectChanges() // a copy must have all changes up to its position
+	o.collectChanges() // so that the saved buckets have every change that their history claims
 	var saved pb.SavedPartitions
 	for i := first; i < end; i++ {
 		changes, age, isKnown := o.Store.CopyUnsaved(i, o.Now())
@@ -137,7 +139,7 @@ func (o *Ownership) Saved() {
 	o.progress.saved = o.progress.begun
 }
 
-// SaveAgain makes a snapshot due, although no bucket may have changed.
+// SaveAgain schedules a snapshot even if no bucket has changed.
 func (o *Ownership) SaveAgain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -206,8 +208,8 @@ func (o *Ownership) restore(i int, c *pb.Copy, name string, made clock.Instant) 
 	o.table.Restore(i, c, name, made, o.Now())
 }
 
-// NeedsSnapshot reports whether the named snapshot has a copy that isn't safe at its owner yet, and
-// that no later snapshot contains.
+// NeedsSnapshot reports whether the named snapshot must be kept: it has a copy that no later
+// snapshot contains, and that the partition's owner hasn't yet merged and backed up.
 func (o *Ownership) NeedsSnapshot(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// check returns an error if an invariant is broken. The invariants hold between any two steps.
+// checkInvariants returns an error if an invariant is broken. The invariants hold after every state
+// transition.
 func (p *partition) check() error {
 	isOwner, route := p.isOwner(), &p.routes[p.number]
 	for _, invariant := range []struct {

@@ -18,16 +18,19 @@ import (
 // The history tells the replica whether its copy and its siblings are still needed. A leaver that
 // can't reach the owner gives them to a substitute instead, like the hinted handoff of Dynamo.
 
-// SubstituteDelay is how long a leaver waits for a silent owner. Until then its copy can still
-// decide requests, and gossip has usually found out whether the owner has crashed.
+// SubstituteDelay is how long a leaving replica waits for a silent owner before it gives its copy
+// to another member instead. Meanwhile the copy can still decide requests, and gossip usually finds
+// out whether the owner has crashed.
 const SubstituteDelay = 3 * time.Second
 
-// confirmProgress tracks the requests for the owner's confirmation.
+// confirmProgress tracks how a replica polls the owner to confirm that the owner has its charges.
 type confirmProgress struct {
-	since, next   clock.Instant // when the requests began, and the earliest time of the next one
+	since, next   clock.Instant // when polling began, and the earliest time of the next poll
 	answeredAt    clock.Instant // when the owner last answered
 	lacksSiblings bool          // the owner's last answer showed that it lacks a sibling
-	sentSiblings  history       // history of the siblings last sent to a substitute
+	// sentSiblings identifies the siblings last sent to another member because the owner was
+	// unreachable.
+	sentSiblings history
 }
 
 func (c *confirmProgress) start(now clock.Instant) { c.since, c.next = now, now }
@@ -45,14 +48,13 @@ func (p *partition) shouldRequestConfirmation() bool {
 	return p.ledger.HasUnacknowledged() || p.needsConfirmation() && p.now >= p.confirmProgress.next
 }
 
-// confirmer returns the recipient of this replica's reports and siblings: the owner, or a
-// substitute if a leaver can't reach the owner.
+// reportRecipient returns the recipient of this replica's reports and siblings: the owner, or a
+// substitute member if this replica is leaving and can't reach the owner.
 func (p *partition) confirmer() replica.Incarnation {
 	owner := p.Owner(p.number)
 	hasWaited := p.view.Leaving && p.now.Sub(p.confirmProgress.since) >= SubstituteDelay
-	// Only the owner can charge reports. But if the leaver L waits for the frozen owner A because
-	// of them, and A never returns, the last copy ends with L. So the copy goes to a substitute
-	// first.
+	// Keep trying the owner if only reports are left, since nobody else can charge them. A copy
+	// goes to a substitute first: if the owner never returns, it may be the last copy.
 	hasOnlyReports := p.ledger.HasUnacknowledged() && !p.needsConfirmation()
 	if !hasWaited || hasOnlyReports {
 		return owner
@@ -85,7 +87,8 @@ func (p *partition) confirmationRequest(to replica.Incarnation) Message {
 	return m
 }
 
-// receiveReports answers sendReports.
+// receiveReports charges another replica's reports, merges its siblings, and returns the
+// confirmation. A replica that isn't the owner answers notOwner.
 func (p *partition) receiveReports(m *Message) (answer Message) {
 	if !p.isOwner() {
 		answer.Kind = notOwner
@@ -103,8 +106,8 @@ func (p *partition) receiveReports(m *Message) (answer Message) {
 	return answer
 }
 
-// isSafeWithout reports whether an owned partition would survive this replica's crash without the
-// sender of m.
+// isSafeWithout reports whether an owned partition is backed up without the sender of m: it is in a
+// snapshot, if those are enabled, and at a standby, if any other member stays.
 //
 // The standby B is leaving, and asks the owner A before gossip has told A so. A does have a
 // standby, but that is B, and if B exited now, A would hold the only copy. So B's message says that
@@ -125,7 +128,8 @@ func (p *partition) isSafeWithout(m *Message) bool {
 	return hasStandby || others == 0
 }
 
-// receiveConfirmation handles reportsCharged.
+// receiveConfirmation handles the owner's answer to this replica's reports, and releases the data
+// that the owner no longer needs from this replica.
 func (p *partition) receiveConfirmation(m *Message) {
 	if p.isOwner() || p.isSending() {
 		return // a late answer from a former owner
@@ -145,8 +149,8 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.confirmProgress.lacksSiblings = lacksSiblings
 
-	// The retention ends when the owner has all our charges. A leaver or a former owner also waits
-	// until they would survive the owner's crash.
+	// The retention ends when the owner has all our charges. A leaving replica or a former owner
+	// also waits until they would survive the owner's crash.
 	switch {
 	case p.retention == released:
 		return
@@ -158,7 +162,7 @@ func (p *partition) receiveConfirmation(m *Message) {
 	}
 	p.retention = p.retention.after(ownerHasAll)
 	if p.retention == released || m.isSafe {
-		if p.freshness == obsolete { // receiveDrop had to keep the buckets
+		if p.freshness == obsolete { // the owner has already told us to drop this copy
 			p.retire()
 		}
 		p.release()
@@ -178,16 +182,15 @@ func (p *partition) confirmSiblings(m *Message) {
 	p.siblings = kept
 }
 
-// isLastBackup reports whether this replica must keep a sibling that the owner has confirmed with
-// m, because only the owner would have its charges otherwise. A snapshot in the storage is no
-// backup: if the owner crashes and its standby takes over with an older copy, nobody loads that
-// snapshot again.
+// isLastBackup reports whether this replica must keep s although the owner has merged it, because
+// the owner's crash would lose its charges. m is the owner's confirmation. A snapshot doesn't count
+// as a backup, since a standby that takes over with an older copy doesn't load it.
 func (p *partition) isLastBackup(s sibling, m *Message) bool {
 	switch {
 	case !m.isSafe:
 		return true
 	case p.incomplete:
-		return false // no copy fits, so the sibling would stay forever, outside the memory limit
+		return false // we have no memory for a newer copy, so s would be kept forever
 	}
 	// B is the standby of A. After a split, the second owner C overwrites B's copy, and B keeps A's
 	// buckets as a sibling. A confirms the sibling and calls it safe, because A believes that B
@@ -200,11 +203,11 @@ func (p *partition) hasUnconfirmedSibling() bool {
 	return slices.ContainsFunc(p.siblings, func(s sibling) bool { return !s.isConfirmed })
 }
 
-// receiveNotOwner handles the answer of a replica that isn't the owner. If the sender stored our
-// siblings as a substitute, this replica drops them and ends its retention.
+// receiveNotOwner redirects requests after a replica has answered that it isn't the owner. If that
+// replica stored our siblings on the owner's behalf, we drop them and end our retention.
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
-		p.siblings = p.siblingsNotIn(p.confirmProgress.sentSiblings) // a snapshot may have been loaded during the call
+		p.siblings = p.siblingsNotIn(p.confirmProgress.sentSiblings) // keep those added during the call
 		p.release()
 	}
 	p.Redirect(p.number, m.owner)
@@ -212,11 +215,11 @@ func (p *partition) receiveNotOwner(m *Message) {
 
 // Unfinished counts the partitions that keep a leaving replica from exiting.
 type Unfinished struct {
-	Needed     int // this replica has buckets that no owner is known to have
-	Unreported int // only charges remain to be reported
-	Unsafe     int // the owner has everything, but no standby or no snapshot yet
+	Needed     int // partitions with buckets that no owner is known to have
+	Unreported int // partitions with only charges left to report
+	Unsafe     int // partitions whose owner has everything, but no standby or snapshot yet
 
-	HasReceiver bool // some member stays, and isn't cut off
+	HasReceiver bool // another member is reachable and isn't leaving
 	IsReplaced  bool // a later incarnation has the name of this replica, so the members ignore it
 }
 
@@ -238,7 +241,7 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 			u.Unsafe++
 		}
 	}
-	u.Unreported = max(u.Unreported, len(t.heldRefunds)) // at least one partition of each owner
+	u.Unreported = max(u.Unreported, len(t.heldRefunds)) // an owner's held refunds count as a partition
 	mayReceive := func(m replica.Incarnation) bool { return m != t.Self && !t.healthOf(m).isCutOff }
 	u.HasReceiver, u.IsReplaced = slices.ContainsFunc(t.view.Staying, mayReceive), t.isReplaced()
 	return u

@@ -32,7 +32,8 @@ type outbox struct {
 	spare     []byte    // the last batch's buffer, reused until the outbox is idle
 }
 
-// maxSpareBytes bounds outbox.spare. It is enough for a change in every partition.
+// maxSpareBytes is the size of the largest buffer that an outbox reuses. It is enough for a change
+// in every partition.
 const maxSpareBytes = 256 << 10
 
 // copyBatch is an encoded batch of copyBuckets and dropCopy messages.
@@ -71,8 +72,8 @@ func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
 	p.putCopy(bucketCopy{buckets: changes, chargedIDs: p.chargedIDs.TakeUncopied()})
 }
 
-// putCopy puts a copy into the outbox of the standby. A standby with a full outbox will get a
-// whole copy later.
+// putCopy queues a copy for the standby. If the outbox is full, it drops the copy and resets the
+// standby, so that a whole copy is sent later.
 func (p *partition) putCopy(c bucketCopy) {
 	box := p.outboxOf(p.standby.replica)
 	if len(box.batch) > maxOutboxBytes {
@@ -188,14 +189,14 @@ func (t *Table) RepeatDrops(now clock.Instant) {
 	t.ScheduleCopies()
 }
 
-// repeatCopy sends a lost message again: a whole copy to the standby, or dropCopy to another
-// member.
+// repeatCopy schedules the replacement of a lost or refused message: a whole copy for the standby,
+// or a dropCopy for another member.
 func (p *partition) repeatCopy(to replica.Incarnation) {
 	switch {
 	case !p.isOwner(): // the next owner sends its own copies
 	case p.standby.replica == to:
 		p.loseStandby()
-	case p.standby.missingSince == 0: // otherwise copyDelivered will send the dropCopy
+	case p.standby.missingSince == 0: // others may drop their copies only once the standby has one
 		p.putDrop(to)
 	}
 	p.ScheduleCopies()
@@ -208,9 +209,9 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	next.seq++
 	switch {
 	case p.isOwner(), !p.canBeReplacedBy(c):
-		// The sender A is a former owner, which ignores the answer, or one of two owners after a
-		// split. In that case A must learn that we haven't taken its copy. Otherwise it would tell
-		// its previous standby C to drop the only backup of A's counts (script 30).
+		// Refuse the copy explicitly. If the sender is one of two owners after a split, it would
+		// otherwise rely on us, and tell its previous standby to drop the only backup (script 30).
+		// A former owner ignores the answer.
 		return otherOwner
 	case p.isSending():
 		// We have sent the partition to B, and B's first copy has overtaken its answer. Until that
@@ -239,8 +240,7 @@ func (p *partition) receiveCopy(c *bucketCopy) (answer handoff.Kind) {
 	return 0
 }
 
-// canBeReplacedBy reports whether a copy may overwrite the buckets. Usually the copy must have a
-// later position.
+// canBeReplacedBy reports whether c may overwrite the buckets. Usually c must be newer.
 //
 // After a split, the second owner C sends A's standby B a copy that doesn't fit, and crashes. C's
 // version is higher than A's. A would normally catch up by merging C's buckets as a sibling, but

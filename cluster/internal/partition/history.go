@@ -15,7 +15,8 @@ import (
 // position of each term that went into them. That is a version vector (Parker and others, Detection
 // of Mutual Inconsistency in Distributed Systems, 1983).
 
-// position identifies a copy of a partition.
+// position identifies one copy in the sequence of copies that a partition's owners make. It is an
+// element of a history.
 type position struct {
 	term    handoff.Version // version of the claim that began the term
 	version handoff.Version // version of the owner that made the copy
@@ -31,17 +32,20 @@ func (p position) after(q position) bool {
 	return p.version.After(q.version)
 }
 
-// ancestry says where buckets come from.
+// ancestry records which copies a partition's buckets descend from.
 type ancestry struct {
-	position position // zero if the buckets come from no owner
-	past     history  // last positions in terms other than position.term
+	// position identifies the owner's copy on which the buckets are based. It is zero if there is
+	// none.
+	position position
+	// past identifies, for each other term, the latest copy that the buckets contain.
+	past history
 	// incomplete is true if some buckets are missing because they didn't fit in memory.
 	incomplete bool
 }
 
 func (a ancestry) isBlank() bool { return a.position == position{} }
 
-// history returns the positions that the buckets are known to contain.
+// history returns the version vector of the buckets, or nil if some buckets are missing.
 func (a ancestry) history() history {
 	if a.incomplete {
 		return nil
@@ -53,7 +57,8 @@ func (a ancestry) history() history {
 // immutable.
 type history []position
 
-// maxTerms bounds a history. Buckets from a forgotten term are merged like those of a second owner.
+// maxPastTerms is how many earlier terms a history remembers. A copy from a forgotten term is no
+// longer recognized as an ancestor, so it is merged as a sibling.
 const maxTerms = 8
 
 // contains reports whether the history has all changes up to each of the positions.

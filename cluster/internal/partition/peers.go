@@ -12,7 +12,7 @@ import (
 type peers struct {
 	view         *replica.View                         // never nil
 	departed     map[replica.Incarnation]clock.Instant // when each former member departed
-	joined       map[replica.Incarnation]clock.Instant // when each member appeared, if after our first view
+	joined       map[replica.Incarnation]clock.Instant // when each member joined, except those in our first view
 	failingSince map[replica.Incarnation]clock.Instant // since when all calls to each member have failed
 	cachedHealth *clusterHealth                        // cached result of currentHealth, or nil
 }
@@ -62,7 +62,7 @@ func (s *shared) hasJoinedWithin(m replica.Incarnation, d time.Duration) bool {
 	return hasJoined && s.now.Sub(joined) < d
 }
 
-// isReplaced reports whether a later incarnation has the name of this replica.
+// isReplaced reports whether a newer replica with the same name has replaced this one in the view.
 func (s *shared) isReplaced() bool {
 	return !slices.Contains(s.view.Members, s.Self) && !slices.Contains(s.view.AskOnly, s.Self)
 }

@@ -13,15 +13,15 @@ var errDeparted = errors.New("the sender is no longer a member")
 // isDue says that the caller should call Due soon. The only error is that the sender has departed.
 func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte, isDue bool, err error) {
 	if t.view.HasDeparted(m.From) {
-		// We have given the owner A up, but A may be alive, and still send us copies. If we ignored
-		// them silently, A would believe that it has a standby. The error makes its call fail.
+		// Fail the call rather than ignore it. An owner that we consider dead may be alive and
+		// sending us copies, and must not believe that it has a standby.
 		return answers, false, errDeparted
 	}
 	t.now, t.allHadOwners = now, t.allHadOwners || m.allHadOwners
 	p := &t.partitions[m.partition]
 	var answer Message
 	t.update(p, func(p *partition) { answer = p.receive(m) })
-	if answer.Kind != handoff.Consent { // a consent names only an owner known to be alive
+	if answer.Kind != handoff.Consent { // a consent has already set owner, to a live owner or 0
 		answer.owner = t.Owner(p.number)
 	}
 	if answer.Kind != 0 {
@@ -72,13 +72,13 @@ func (p *partition) receive(m *Message) (answer Message) {
 	return answer
 }
 
-// isDueAfter reports whether a received message may have made another one due at once. Copies are
-// frequent, and must not cause a scan of all partitions.
+// needsScanAfter reports whether receiving a message of the given kind may require sending one at
+// once. It is usually false for copies, which are too frequent to scan all partitions for each.
 func (p *partition) isDueAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:
 		return len(p.siblings) > 0 || p.view.Leaving
-	case handoff.Query: // a query changes nothing, and uncertain replicas must not keep waking each other
+	case handoff.Query: // otherwise two former owners would query each other in a tight loop
 		return false
 	case reportsCharged, notOwner: // the next request waits for its backoff
 		return false

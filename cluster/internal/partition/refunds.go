@@ -6,21 +6,23 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// Owner A freezes. Standby B admits requests for C, and C refunds them. When A wakes up, C's report
-// may arrive before B's, with more IDs than A can remember, and the refunds would be lost in full
-// buckets. So C holds its refunds back until A, or the next owner, has had time for all charges.
+// Refunds for a silent owner are held back, so that they don't overtake their charges. Owner A
+// freezes, standby B admits requests for C, and C refunds them. When A wakes up, C's report may
+// arrive before B's, with more request IDs than A can remember. The refunds would then find full
+// buckets, and have no effect.
 
 // refundHoldPeriod is how long refunds are held after an owner's silence ends, so that all replicas
 // can report their charges first.
 const refundHoldPeriod = time.Second
 
-// heldRefunds are the refunds that wait for one owner.
+// heldRefunds are the refunds for one owner that are delayed until it has received their charges.
 type heldRefunds struct {
 	refunds []PendingCharge
 	until   clock.Instant
 }
 
-// mustHold reports whether c is a refund for an owner that is silent, or recently was.
+// mustHoldRefund reports whether c is a refund with a receipt whose owner is silent, or recently
+// was.
 func (t *Table) mustHold(c PendingCharge) bool {
 	if c.Refund == nil || !c.Refund.HasReceipt {
 		return false
@@ -38,7 +40,7 @@ func (t *Table) holdRefund(c PendingCharge) {
 	t.ledgerSize++
 }
 
-// releaseRefunds moves the refunds that have waited long enough into the ledgers.
+// releaseRefunds queues the refunds that were held back long enough for the next reports.
 func (t *Table) releaseRefunds() {
 	for owner, held := range t.heldRefunds {
 		if t.healthOf(owner).isSilent() {

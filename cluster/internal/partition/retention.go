@@ -8,7 +8,7 @@ const (
 	released              retention = iota // no need to keep the buckets: an owner has their charges
 	untilConfirmed                         // no owner is known to have the charges
 	untilSafe                              // the owner has the charges, but perhaps no standby or snapshot
-	untilConfirmedAndSafe                  // both; this replica was the owner, or its storage has the only snapshot
+	untilConfirmedAndSafe                  // the owner must both confirm the charges and back them up
 )
 
 // retentionEvent is an input to the state machine in retention.after.
@@ -16,9 +16,9 @@ type retentionEvent uint8
 
 const (
 	ownershipEnded retentionEvent = iota
-	ownerMayLack                  // the view has changed, or the owner lacks a sibling
-	needsSafety                   // this replica leaves, or wants to delete a snapshot
-	ownerHasAll                   // the owner confirmed all charges; the caller checks safety
+	ownerMayLack                  // the owner may lack our charges, as after a change of the view
+	needsSafety                   // this replica is leaving or deleting a snapshot, so the owner needs a backup
+	ownerHasAll                   // the owner confirmed all charges, but may have no backup yet
 )
 
 // after returns the retention that follows r on event e.
@@ -39,7 +39,8 @@ func (r retention) awaitsConfirmation() bool {
 
 func (r retention) awaitsSafety() bool { return r == untilSafe || r == untilConfirmedAndSafe }
 
-// release ends the retention. Obsolete buckets that weren't retired become stale again.
+// endRetention records that this replica no longer has to keep its buckets. If they were waiting to
+// be dropped, they remain as an ordinary stale copy.
 func (p *partition) release() {
 	p.retention = released
 	if p.freshness == obsolete {

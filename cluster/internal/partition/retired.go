@@ -15,8 +15,8 @@ import (
 // crash together a second later. So the former holders A and B don't discard their copies, but
 // retire them: a claim that finds nothing else starts from the latest retired copy (script 37).
 //
-// A retired copy lacks all charges, refunds and resets since the move. So it isn't among the
-// replica's buckets: it decides no request, goes into no snapshot, and delays no leaver.
+// A retired copy lacks all charges, refunds and resets since the move. So it is stored apart from
+// the replica's buckets: it decides no request, goes into no snapshot, and delays no shutdown.
 //
 // A rolling deploy stops A and B as soon as C and D are ready, so their copies would end just when
 // they are needed. So a leaver passes its copies on to one of the old replicas that stay.
@@ -82,8 +82,9 @@ func (p *partition) offerRetired(c *sibling) {
 	}
 }
 
-// OldMember returns a member that stays, and isn't part of the newest release: one that joined at
-// least store.RetiredTTL ago, or else the oldest. The result is 0 if none answers.
+// LongRunningMember returns a member that isn't leaving, and probably doesn't run the newest
+// release: one that joined at least store.RetiredTTL ago, or else the oldest. It returns 0 if no
+// such member answers.
 func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
 	t.now = now
 	members := t.currentHealth().receivers
@@ -93,13 +94,13 @@ func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
 	isOld := func(m replica.Incarnation) bool { return !t.hasJoinedWithin(m, store.RetiredTTL) }
 	if slices.ContainsFunc(members, isOld) {
 		old := prefer(members, isOld)
-		return old[uint64(t.Self)%uint64(len(old))] // spreads the copies of many leavers
+		return old[uint64(t.Self)%uint64(len(old))] // so that leaving replicas choose different members
 	}
 	return slices.MinFunc(members, func(a, b replica.Incarnation) int { return cmp.Compare(t.joined[a], t.joined[b]) })
 }
 
-// AppendRetired appends this replica's latest copy of a partition to a batch, if it has one. It is
-// for a leaver that has handed everything over.
+// AppendRetired appends this replica's latest copy of a partition to a batch, if it has one, for
+// the recipient to keep as a retired copy. A leaving replica calls it after its handover.
 func (t *Table) AppendRetired(batch []byte, i int, now clock.Instant) []byte {
 	t.now = now
 	var c *sibling
@@ -110,7 +111,8 @@ func (t *Table) AppendRetired(batch []byte, i int, now clock.Instant) []byte {
 	return t.encoder.appendMessage(batch, &Message{Message: handoff.Message{Kind: keepRetired}, partition: i, retired: c}, now)
 }
 
-// receiveRetired keeps the copy of a leaver, unless this replica has a better one. c may be nil.
+// receiveRetired stores a leaving replica's retired copy, unless this replica has buckets from an
+// owner or a newer retired copy. c may be nil.
 func (p *partition) receiveRetired(c *sibling) {
 	if c == nil || !p.isBlank() { // we will retire our own buckets when the partition moves on
 		return

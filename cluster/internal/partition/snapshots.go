@@ -11,9 +11,8 @@ import (
 // A snapshot has copies of partitions, each with its history. Any replica may load a snapshot at
 // any time, and its copies become siblings.
 
-// Save returns the copies of a partition for a snapshot: every copy of which this replica may be
-// the last holder. buckets are the Store's buckets that are worth saving. Save doesn't use the
-// Store.
+// CopiesToSave returns the copies of a partition for a snapshot: every copy of which this replica
+// may be the last holder. It doesn't use the Store, so the caller passes the encoded buckets.
 func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
 	add := func(a ancestry, last reports.Numbers, buckets []byte, made clock.Instant) {
@@ -21,8 +20,8 @@ func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.Save
 		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
 	if p.isOwner() && p.standby.replica == 0 {
-		// Copies for a standby usually advance the position. Without a standby, two snapshots would
-		// have the same position, and a restore could skip the newer as already contained.
+		// Give each snapshot a new sequence number, or a restore could skip the newer of two as a
+		// duplicate. With a standby, the copies sent to it already advance the number.
 		p.position.seq++
 	}
 	isResponsible := p.isOwner() || p.retention != released
@@ -49,8 +48,8 @@ func (t *Table) Restore(i int, c *pb.Copy, name string, made, now clock.Instant)
 	})
 }
 
-// NeedsSnapshot reports whether the named snapshot has a copy that isn't safe at the owner yet, and
-// that no later snapshot contains.
+// NeedsSnapshot reports whether the named snapshot must be kept: it has a copy that no later
+// snapshot contains, and that the partition's owner hasn't yet merged and backed up.
 func (t *Table) NeedsSnapshot(name string) bool {
 	for i := range t.partitions {
 		if slices.ContainsFunc(t.partitions[i].siblings, func(s sibling) bool { return s.snapshot == name }) {

@@ -19,12 +19,14 @@ import (
 // congestedOutboxBytes otherwise.
 const busyOutboxBytes, congestedOutboxBytes = 64 << 10, 256 << 10
 
-// standby is the receiver of the copies of an owned partition.
+// standby is an owner's record of the replica that receives its copies of a partition.
 type standby struct {
-	replica      replica.Incarnation // 0 until a whole copy is on its way
-	missingSince clock.Instant       // the time since which no replica has a whole copy, or 0
-	isPlanned    bool                // the current view names this standby, so it stays while it answers
-	retryAt      clock.Instant       // the earliest time of the next whole copy; see postponeCopies
+	replica replica.Incarnation // the standby, or 0 until a whole copy is queued for it
+	// missingSince is when the partition was left without a backup. It is 0 once the standby has
+	// received a whole copy.
+	missingSince clock.Instant
+	isPlanned    bool          // the ring names this standby, so it is kept while it answers
+	retryAt      clock.Instant // the earliest time of the next whole copy, after a refused one
 }
 
 // hasCopyIn reports whether the standby is a member, and has a whole copy.
@@ -70,23 +72,24 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 		p.loseStandby()
 	}
 	isNew := to != 0 && p.standby.replica == 0
-	// This also waits for a running call to the new standby. That call may carry an older message
-	// about this partition, and copyDelivered would take its end for the arrival of the whole copy.
+	// Wait while the new standby's outbox is congested or a call to it is in flight. That call may
+	// carry an older message about this partition, and its end would be mistaken for the delivery
+	// of the whole copy.
 	if isNew && t.outboxes[to].isCongested(congestedOutboxBytes) {
 		return true
 	}
 	p.standby.replica, p.standby.isPlanned = to, isPlanned
 	if isNew {
 		p.chargedIDs.Expire(now)
-		// The whole copy has all these IDs. If the next changes repeated them, the duplicates would
-		// push older IDs out of the standby's bounded list.
+		// Mark all request IDs as copied, since the whole copy includes them. If the next changes
+		// repeated them, the duplicates would push older IDs out of the standby's bounded list.
 		p.chargedIDs.TakeUncopied()
 		p.putCopy(p.wholeCopy())
 	}
 	return to == 0 && t.mayGetStandby()
 }
 
-// mayGetStandby reports whether some member accepts no copies now, but may do so later.
+// mayGetStandby reports whether an unresponsive member could become a standby once it recovers.
 func (t *Table) mayGetStandby() bool {
 	return slices.ContainsFunc(t.view.Members, func(m replica.Incarnation) bool { return !t.healthOf(m).acceptsCopies() })
 }
@@ -111,8 +114,8 @@ func (p *partition) canBeStandby(m replica.Incarnation) bool {
 	return answers && stays && !p.refusals.hasRefused(m, p.now)
 }
 
-// loseStandby forgets the standby, so that ChooseStandby sends a whole copy later. The copy lag
-// starts at the oldest change in the outbox, which the standby may never have received.
+// resetStandby forgets the standby, so that ChooseStandby sends a whole copy later. The partition
+// counts as having no backup since the oldest queued change, which may never have arrived.
 func (p *partition) loseStandby() {
 	since := p.standby.missingSince
 	if box := p.outboxes[p.standby.replica]; box != nil {
@@ -121,8 +124,8 @@ func (p *partition) loseStandby() {
 	p.standby = standby{missingSince: cmp.Or(since, p.now)}
 }
 
-// postponeCopies gives up a standby that has refused a copy, because there are two owners. The next
-// copy waits for transferDelay, or until the owners merge or the view changes.
+// postponeCopies gives up a standby that has refused a copy because the partition has a second
+// owner. The next copy waits for slowRetryDelay, or until the owners merge or the view changes.
 func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	if p.standby.replica != refuser {
 		return

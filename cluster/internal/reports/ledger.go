@@ -12,10 +12,11 @@ import (
 // owner's side, which charges each report once, is in partition/reports.go. The zero Ledger is
 // empty. A Ledger is not safe for concurrent use.
 type Ledger struct {
-	Fresh        map[store.Digest]*Entry // entries that aren't in a report yet
-	Reports      []Report                // oldest first; all but the first are unacknowledged
-	Written      uint64                  // the number of the last report
-	Acknowledged uint64                  // the number of the last acknowledged report
+	Fresh map[store.Digest]*Entry // entries that aren't in a report yet
+	// Reports holds the numbered reports, oldest first. Only the first may be acknowledged already.
+	Reports      []Report
+	Written      uint64 // the number of the last report
+	Acknowledged uint64 // the number of the last acknowledged report
 	size         int
 }
 

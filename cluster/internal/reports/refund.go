@@ -22,12 +22,16 @@ import (
 //  5. A request that was refused because the owner didn't answer has no receipt. It gets back only
 //     what the owner charged under its ID, or a client would gain tokens by being refused.
 type Refund struct {
-	RequestCharge               // the charge to lower; its ID may be zero if HasReceipt is set
-	Kept          int64         // the tokens that stay charged; less than Tokens
-	Time          clock.Instant // when the asker decided, or the request's turn in a queue
-	IsTurn        bool
-	HasReceipt    bool
-	Attempt       transport.ID // ID of a direct refund request that may have arrived, or zero
+	RequestCharge       // the charge to lower; its ID may be zero if HasReceipt is set
+	Kept          int64 // the tokens that stay charged; less than Tokens
+	// Time is when the charge took effect: the time of the decision or, if IsTurn is set, the time
+	// until which the request was told to wait.
+	Time       clock.Instant
+	IsTurn     bool
+	HasReceipt bool
+	// Attempt is the ID of an earlier, unanswered request for this refund, which the owner may have
+	// applied. It is zero if there was none.
+	Attempt transport.ID
 }
 
 // Redeem marks the refund as applied in the owner's answer cache. It returns the charge that the
@@ -37,9 +41,9 @@ func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.
 	receipt := limit.Receipt{Tokens: r.Tokens, Age: now.Sub(r.Time), IsTurn: r.IsTurn, HasMoved: true}
 	if r.Attempt != (transport.ID{}) {
 		if answers.MayHaveForgottenRefund(r.Attempt, now) {
-			// The overloaded A reads B's answer to a refund too late, and its report follows
-			// thousands of requests later. If B made the refund again, it would erase the charges
-			// of other requests.
+			// Drop the refund, because the first attempt may have been applied. An overloaded asker
+			// can miss the answer, and report the refund thousands of requests later. Applying it
+			// twice would erase the charges of other requests.
 			return limit.Receipt{}, false
 		}
 		v := store.Verdict{Allowed: true, Degraded: true, Charged: r.Kept - r.Tokens}
@@ -55,9 +59,9 @@ func (r Refund) Redeem(answers *transport.AnswerCache, partition int, now clock.
 		return receipt, r.HasReceipt
 	}
 	if wasReported := charge.HasMoved && !charge.IsTurn; wasReported {
-		// Standby B admits a request at 0 s, and its report reaches owner A at 3 s. A's answers
-		// date the charge at 3 s, but the report has already left out 3 s of refill. Date it at
-		// 0 s, or the refund would return that refill again.
+		// Date the charge at the decision, not at its report. Standby B admits a request at 0 s,
+		// and its report reaches owner A at 3 s. A charges only the tokens that haven't been
+		// refilled in those 3 s. A refund dated at 3 s would return the refilled tokens again.
 		charge.Age = max(charge.Age, receipt.Age)
 	}
 	return charge, true
