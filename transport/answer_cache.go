@@ -25,20 +25,21 @@ import (
 type AnswerCache struct {
 	mu     sync.Mutex
 	pairs  map[pair]*pairAnswers
-	growth atomic.Int64 // cells added by grow, summed over all pairs
+	growth atomic.Int64 // cells beyond the initial answersPerPair, summed over all pairs
 }
 
-// pair is the common part of the IDs of all requests from one replica to another.
+// replicaPair identifies an asker and the replica that it asked first. Each such pair numbers its
+// requests separately.
 type pair struct{ asker, first uint64 }
 
 const (
-	answersPerPair = 2048 // initial number of cells
+	answersPerPair = 2048 // initial number of cells, each of which holds one answer
 	pageSize       = 64   // cells per page
-	// In an overload, a pair can grow to maxAnswersPerPair cells. All pairs together can add
-	// maxGrowth cells, or 16 MB.
+	// In an overload, the cache for one pair of replicas can grow to maxAnswersPerPair answers. All
+	// pairs together can grow by maxExtraCells answers, or 16 MB.
 	maxAnswersPerPair, maxGrowth = 1 << 15, 1 << 18
 
-	// maxPairs bounds the memory, to 128 MB in the worst case.
+	// maxPairs bounds the pairs of replicas in an AnswerCache, and so its memory, to 128 MB.
 	maxPairs = 1024
 	// MaxReportDelay is how long after a decision a report about the same request is expected.
 	// Older answers don't move with their partition, and may be evicted.
@@ -47,11 +48,11 @@ const (
 	maxTransferredAnswers = 10_000
 )
 
-// pairAnswers is a ring buffer of the latest answers for one pair. The answer to a request is
-// stored at index ID.Counter % size().
+// pairAnswers is a ring buffer of the latest answers to the requests from one replica to another.
+// The answer to a request is stored at index ID.Counter % size().
 type pairAnswers struct {
 	lastUsed clock.Instant // guarded by AnswerCache.mu
-	growth   atomic.Int64  // cells added by grow
+	growth   atomic.Int64  // cells beyond the initial answersPerPair
 
 	mu    sync.Mutex
 	pages []*[pageSize]cachedAnswer // each page is allocated on first use
@@ -62,8 +63,10 @@ type pairAnswers struct {
 
 // cachedAnswer is the answer to one request.
 type cachedAnswer struct {
-	counter   uint64 // the request's ID.Counter; 0 in an empty cell
-	tokens    int64  // tokens charged; kept after Cancel, so that no report charges them again
+	counter uint64 // the request's ID.Counter; 0 in an empty cell
+	// tokens is how many of the request's tokens a later report must not charge: those already
+	// charged, or waived by Cancel. It is negative for a refund.
+	tokens    int64
 	decided   clock.Instant
 	answer    encodedAnswer
 	partition uint16
@@ -118,8 +121,8 @@ func (a *AnswerCache) drop(p pair) {
 // size returns the number of cells. pa.mu is held.
 func (pa *pairAnswers) size() uint64 { return uint64(len(pa.pages)) * pageSize }
 
-// grow doubles the cells of a pair if the answer to a request would evict one that is still needed.
-// timeLeft is how long the asker waits for this request. pa.mu is held.
+// growIfNeeded doubles the size of pa if storing the answer with the given counter would evict one
+// that is still needed. timeLeft is how long the asker waits for this request. pa.mu is held.
 //
 // The starved A waits 10 s for B, then decides without B, and its report takes seconds too. By then
 // A has sent thousands of other requests, but B must still know that it has charged this one.
@@ -137,9 +140,9 @@ func (a *AnswerCache) grow(pa *pairAnswers, counter uint64, timeLeft time.Durati
 	}
 	a.growth.Add(size)
 	pa.growth.Add(size)
-	// Request 4097 has evicted 2049, whose cell is in the new half. If that cell were empty, a late
-	// report about 2049 would take it for a request that never came. So both halves get all
-	// answers.
+	// Copy all answers into the new half, to keep the evidence of evictions. Suppose that request
+	// 4097 has evicted 2049, whose cell is now in the new half. If that cell were empty, a late
+	// report about 2049 would conclude that the request never arrived.
 	for _, page := range pa.pages {
 		if page != nil {
 			page = new(*page)
@@ -210,9 +213,9 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	if known.counter == id.Counter {
 		charged, delay := known.answer.charge()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
-		// The standby C has admitted the request, and known.decided is only when its report
-		// arrived. Taken as exact, that time could put the refund into the wrong window. HasMoved
-		// allows for that.
+		// Mark the age as inexact if a standby admitted the request: known.decided is then only
+		// when its report arrived. Taken as exact, that time could put the refund into the wrong
+		// window.
 		charge.HasMoved = known.answer.isDegraded()
 	}
 	missing := max(0, kept-charge.Tokens)
@@ -323,7 +326,7 @@ func (pa *pairAnswers) forPartition(partition int, now clock.Instant) (answers [
 				continue
 			}
 			if isDuplicate := cached.counter%pa.size()/pageSize != uint64(number); isDuplicate {
-				continue // see grow
+				continue // growIfNeeded copied this answer into both halves
 			}
 			if now <= cached.decided.Add(MaxReportDelay) {
 				answers = append(answers, *cached)

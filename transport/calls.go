@@ -25,8 +25,8 @@ const (
 	callHeader   = 3 // version, kind of the frame, kind of the call
 	maxCallFrame = envelopeBytes + callHeader + maxCallBytes
 
-	// An unused connection for calls closes after callsIdleTimeout. A connection opens within
-	// callsDialTimeout, but a call may wait less.
+	// The connection for calls closes after callsIdleTimeout without use. Dialing it may take up to
+	// callsDialTimeout, even if the call gives up sooner.
 	callsIdleTimeout = time.Minute
 	callsDialTimeout = 3 * time.Second
 	// A connection on which no call was answered for callsSilenceTimeout is reopened.
@@ -200,7 +200,7 @@ func (p *Peer) callError(ctx context.Context, err error) error {
 		return fmt.Errorf("%w: %s", ErrDeadline, why)
 	case ctx.Err() != nil:
 		return fmt.Errorf("transport: call: %w", ctx.Err())
-	case code == codes.Unknown: // see Server.answerCall
+	case code == codes.Unknown: // the server sends the Handler's errors with this code
 		return fmt.Errorf("transport: %s answers: %s", p.config.Name, why)
 	case p.ctx.Err() != nil:
 		return fmt.Errorf("%w: %s", ErrClosed, why)

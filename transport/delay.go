@@ -6,9 +6,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// delayWindow is the time for which the fastest frame is remembered. The time is long enough to
-// see a fast frame, and short enough for the drift between two clocks: at most 200 µs in a
-// second.
+// delayWindow is the period over which delayMeter looks for the fastest frame. It is long enough to
+// include an undelayed frame, and short enough that two clocks drift apart by at most 2 ms.
 const delayWindow = 10 * time.Second
 
 // driftRatio bounds clock drift: two clocks diverge by at most 1/driftRatio of the elapsed time.
@@ -25,7 +24,9 @@ const driftRatio = 5000
 // Windows are measured on the sender's clock, so frames that were held up for long are still
 // compared with those before them. The first frame of a stream always counts as undelayed.
 type delayMeter struct {
-	fastest, prevFastest time.Duration // smallest arrival minus departure in this window and the previous one
+	// fastest and prevFastest are the smallest differences between a frame's arrival time and its
+	// departure time, in the current window and in the previous one.
+	fastest, prevFastest time.Duration
 	start                clock.Instant // start of this window, on the sender's clock
 	started              bool
 }

@@ -21,7 +21,7 @@ type ID struct {
 type Answer struct {
 	Verdict  store.Verdict
 	NotOwner bool   // nothing was decided, and Verdict is zero
-	Owner    uint64 // with NotOwner: the incarnation that may be the owner, or 0
+	Owner    uint64 // if NotOwner is set, the incarnation that may be the owner, or 0
 }
 
 // Exchange is a request together with its answer. Take an Exchange from Exchanges, fill
@@ -33,8 +33,10 @@ type Exchange struct {
 	ID      ID // Ask replaces a zero ID, and keeps any other
 	// Hedged marks a hedged request. The receiver relays it to the owner if it can reach the
 	// owner, and otherwise decides from its copy.
-	Hedged  bool
-	NoRelay bool // for Handler.Decide only: the owner was asked, so Decide must answer
+	Hedged bool
+	// NoRelay tells Handler.Decide to answer a hedged request itself, because relaying it to the
+	// owner has failed. Only the Server sets it.
+	NoRelay bool
 	Answer
 	Answered clock.Instant // when the Answer arrived, according to PeerConfig.Now
 

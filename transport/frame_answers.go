@@ -44,7 +44,7 @@ func (e *encodedAnswer) encode(a *Answer) {
 	v := &a.Verdict
 	e[1], e[2], e[3] = v.Limit, flagIf(v.Allowed, 1), flagIf(v.Degraded, flagDegraded)|uint8(v.Reason)<<reasonShift
 	binary.BigEndian.PutUint64(e[4:], uint64(v.Remaining))
-	binary.BigEndian.PutUint64(e[12:], uint64(v.RetryAfter+v.Delay)) // a denial has no Delay
+	binary.BigEndian.PutUint64(e[12:], uint64(v.RetryAfter+v.Delay)) // at most one of the two is nonzero
 	binary.BigEndian.PutUint64(e[20:], uint64(v.ResetAfter))
 	binary.BigEndian.PutUint64(e[28:], uint64(v.Charged))
 }
@@ -80,7 +80,8 @@ func (e *encodedAnswer) decode(ex *Exchange) error {
 	return nil
 }
 
-// charge returns the tokens that the request was charged, and how long it had to wait for its turn.
+// charged returns the tokens that the request was charged, and the verdict's Delay. Both are 0
+// unless the request was allowed.
 func (e *encodedAnswer) charge() (tokens int64, delay time.Duration) {
 	if isAllowed := e[0] == statusDecided && e[2] != 0; !isAllowed {
 		return 0, 0

@@ -52,8 +52,8 @@ func newRequestFrame() *requestFrame {
 	return &requestFrame{buf: newBuffer(envelopeBytes + requestsHeader)}
 }
 
-// add appends a request, and reports whether the frame had room. The request's ID is always encoded
-// if hasID is set. Without an ID, the receiver derives it from the request number.
+// add appends a request, and reports whether the frame had room. The caller sets needsID if the
+// receiver can't derive the request's ID from its number.
 func (f *requestFrame) add(w waiter, hasID bool) bool {
 	ex := w.exchange
 	rule := f.indexOf(ex.Request.Rule)
@@ -124,7 +124,9 @@ type requestReader struct {
 	sent    clock.Instant // when the frame was sent, on the asker's clock
 	rest    []byte        // unread part of the frame
 	rules   []*limit.Rule
-	skipped unreadable.Items // errors of the frame's unreadable rules, which are nil in rules
+	// skipped collects the errors of the rules in this frame that couldn't be decoded. Their
+	// elements in rules are nil.
+	skipped unreadable.Items
 }
 
 // readHeader reads the header of a frame.
@@ -143,9 +145,9 @@ func (r *requestReader) readHeader(b []byte) error {
 	return nil
 }
 
-// next reads the next request into ex. The answer must repeat the number. left is the time that the
-// asker had left when the frame was sent, at most maxTimeLeft. The rule of the request is nil if it
-// is unreadable.
+// next reads the next request into ex. It returns the number with which to label the answer, and
+// the time that the asker had left when it sent the frame, at most maxTimeLeft. ex.Request.Rule is
+// nil if the rule is unreadable.
 func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, err error) {
 	f, err := r.readBytes(requestBytes)
 	if err != nil {

@@ -67,9 +67,9 @@ func (p *Peer) Health() Health {
 	return h
 }
 
-// Grace returns how long a silence is to be expected, because this process or the peer has been
-// slow lately. It is usually 0, and at most lag.MaxTimeout. Work in the background should wait at
-// least that long: repeating it would only add to the overload.
+// Grace returns how long a silence of the peer is normal, given how slow this process or the peer
+// has been lately. It is usually 0, and at most lag.MaxTimeout. Background work should wait at
+// least that long before a retry, which would only add to the overload.
 func (p *Peer) Grace() time.Duration {
 	const margin = 4
 	return max(p.config.Lag.Grace(), min(margin*p.delay.Get(), lag.MaxTimeout))

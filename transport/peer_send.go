@@ -12,10 +12,10 @@ import (
 const (
 	// maxWaiters bounds the requests that wait for answers of one peer.
 	maxWaiters = 8192
-	// While a frame is unanswered, another one is usually sent only if minBatch requests wait and
-	// fewer than maxUnanswered bytes are unanswered. Larger batches cost less. The bound has two
-	// reasons: gRPC accepts 64 KiB of a stream without blocking, and AnswerCache remembers 2048
-	// requests.
+	// While a frame is unanswered, another one is usually sent only once minBatch requests wait,
+	// because larger batches cost less. None is sent while maxUnansweredBytes are in flight. That
+	// keeps a stream within the 64 KiB that gRPC accepts without blocking, and within the 2048
+	// requests that an AnswerCache remembers.
 	minBatch      = 64
 	maxUnanswered = 24 << 10
 	// Up to maxUnbatched requests are sent without waiting for each other. They gain little from a
@@ -91,7 +91,7 @@ func (p *Peer) canSend() bool {
 		return false
 	case p.queued >= minBatch:
 		return true
-	case p.config.Lag.IsStarved(): // the answer to the last frame may take seconds
+	case p.config.Lag.IsStarved(): // don't wait for the last frame's answer, which may take seconds
 		return true
 	case p.distant:
 		return len(p.sent) < minBatch

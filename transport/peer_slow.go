@@ -11,16 +11,16 @@ import (
 // one moment.
 const minSlowTrips, minSlowPeriod = 5, 2 * time.Second
 
-// slowTrips tracks the current series of consecutive slow round trips.
+// slowTrips tracks the current run of consecutive slow round trips.
 type slowTrips struct {
 	count       int
-	first, last clock.Instant // when the series' first and last frames were sent
+	first, last clock.Instant // when the first and the last of the slow frames were sent
 	fastest     time.Duration
 	isLogged    bool
 }
 
-// add extends the series if the round trip took longer than limit, and otherwise resets it. With a
-// limit of 0, no round trip is slow.
+// add counts a round trip that took longer than limit. A faster one resets s. With a limit of 0, no
+// round trip is slow.
 func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 	trip := now.Sub(sent)
 	if limit == 0 || trip <= limit {
@@ -33,7 +33,7 @@ func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 	s.count, s.last, s.fastest = s.count+1, sent, min(s.fastest, trip)
 }
 
-// warnIfSlow warns once for each series of slow round trips.
+// warnIfSlow warns if round trips have been slow for a while. It warns again only after a fast one.
 func (p *Peer) warnIfSlow() {
 	s := &p.slow
 	isSeries := s.count >= minSlowTrips && s.last.Sub(s.first) >= minSlowPeriod

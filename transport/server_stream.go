@@ -18,7 +18,7 @@ type serverStream struct {
 	reader   requestReader
 	delay    delayMeter
 	current  Exchange     // the request being decided
-	pair     pair         // the pair that locked belongs to
+	pair     pair         // the key of lockedAnswers in the AnswerCache
 	locked   *pairAnswers // the answers whose mutex this stream holds; nil between frames
 	relaying sync.WaitGroup
 
@@ -79,8 +79,8 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 	return frame, nil
 }
 
-// lock locks and returns the cached answers of a request's pair. They stay locked until a request
-// of another pair comes, or until unlock.
+// lockAnswers locks and returns the cached answers for id's asker and first receiver. They stay
+// locked until a request needs those of another pair of replicas, or until unlockAnswers.
 //
 // The lock spans both the charge and the storing of its answer. Otherwise B could charge a request
 // and hand the partition to C before the answer is stored. C would get the charge without its ID,

@@ -33,14 +33,14 @@ func (m *Membership) chooseAddress(ctx context.Context, seeds []string, last net
 		var err error
 		local, err = hostIPs(m.interfaceAddrs)
 		if err != nil && last.IsValid() {
-			return last // the process may have run out of file descriptors
+			return last // the error may be temporary, such as a lack of file descriptors
 		}
 		candidates = sourceIPs(seeds)
 	}
 	if host != "" {
 		named, err := lookupIPs(ctx, host)
 		if err != nil && last.IsValid() {
-			return last // the name server may be silent for a while
+			return last // keep the address during an outage of the name server
 		}
 		named = slices.DeleteFunc(named, func(answer netip.Addr) bool { return isLoopbackAlias(host, answer, ip) })
 		if len(named) > 0 {

@@ -17,9 +17,9 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// A replica learns in two ways whether the members have the same view. The answers to memberlist's
-// probes carry the hashes of the view. So after n × 200 ms a replica knows the views of n members.
-// AwaitAgreement asks all members at once.
+// A replica learns in two ways whether the members have the same view. Passively, each answer to a
+// memberlist probe carries the hashes of the sender's view, which covers one member every 200 ms.
+// Actively, AwaitAgreement asks all members at once.
 
 // viewHashes identifies a view by the hashes of its members and of its partition table.
 type viewHashes struct{ members, table uint64 }
@@ -94,15 +94,15 @@ type handler struct {
 
 var errNotMember = errors.New("cluster: the sender is not a member")
 
-// awaitViewTimeout is how long a call from an unknown sender waits for gossip to report that
-// sender. It is shorter than the timeout of calls about partitions; others may give up sooner.
+// unknownSenderTimeout is how long a call from an unknown replica waits for gossip to report that
+// replica. It is short enough that a call about partitions doesn't time out first.
 const awaitViewTimeout = 900 * time.Millisecond
 
 // Call answers a call of a member.
 //
-// A newcomer B may call A before gossip has told A about B. A can do nothing with a message about
-// partitions from a stranger, and if A refused it, B would retry at once. So the call waits a
-// moment for gossip to catch up.
+// A newcomer B may call A before gossip has told A about B. A can't process a message about
+// partitions from an unknown replica, and if A refused it, B would retry at once. So the call waits
+// a moment for gossip to catch up.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, awaitViewTimeout)
 	defer cancel()
@@ -160,7 +160,8 @@ func (m *Membership) AwaitAgreement(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// pollViews asks the given members concurrently, and returns those whose view matches roster.
+// pollViews asks the given members concurrently, and returns those whose view matches roster or is
+// assumed to; see checkAgreement.
 func (m *Membership) pollViews(ctx context.Context, roster *Roster, asked []*Member) (members []*Member) {
 	ctx, cancel := m.config.Lag.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -175,8 +176,8 @@ func (m *Membership) pollViews(ctx context.Context, roster *Roster, asked []*Mem
 	return members
 }
 
-// hasView asks m whether its view matches roster. Silent members and those with AskOnly are assumed
-// to agree.
+// checkAgreement asks m whether its view matches roster. Silent members and those with AskOnly are
+// assumed to agree.
 func (m *Member) hasView(ctx context.Context, roster *Roster) bool {
 	if m.Peer == nil || m.AskOnly || !m.Reachable() {
 		return true

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	resolveTimeout   = 2 * time.Second // applies separately to Config.Discover, Seeds and Advertise
-	maxSeeds         = 1024            // bounds the resolved addresses; a lone replica tries all at once
+	resolveTimeout   = 2 * time.Second // bounds each lookup of Config.Discover, Seeds or Advertise
+	maxSeeds         = 1024            // bounds the seed addresses, which may all be dialed at once
 	maxDiscoverCalls = 2               // bounds concurrent calls of Config.Discover, which may hang
 	maxJoins         = 4               // missing seeds to join per search
-	maxLostJoins     = 2               // lost members to join per search; some are gone for good
+	maxLostJoins     = 2               // lost members to join per search
 )
 
 // The intervals between searches; see nextInterval.
@@ -43,10 +43,10 @@ type discovery struct {
 
 	wasRejected bool // most seeds rejected this replica in the last search
 
-	oneWaySince clock.Instant // since when every search has found OneWay true, or 0
+	oneWaySince clock.Instant // when a search first found OneWay true; 0 while it is false
 	lastReached clock.Instant // time of the last search during which a peer was reachable
 
-	inboundOnlySince clock.Instant // since when every search has found isInboundOnly true, or 0
+	inboundOnlySince clock.Instant // when a search first found isInboundOnly true, or 0
 	wasInboundOnly   bool          // the current inbound-only period has been logged
 }
 
@@ -69,10 +69,11 @@ func (m *Membership) discover() {
 	}
 }
 
-// nextInterval returns the time until the next search. A search is complete if every seed is a
-// member or every join gets an answer, all members have the same view, and connections work both
-// ways. Behind NAT, a seed answers although no member advertises the address. Such a seed is joined
-// in later searches too, because a load balancer may lead to another replica each time.
+// nextInterval returns the time until the next search. complete means that the last search found
+// nothing wrong: it reached the seeds, all members have the same view, and connections work both
+// ways. A seed that accepts a join counts as reached even if no member advertises its address, as
+// behind NAT. Later searches join it again, because a load balancer may lead to another replica
+// each time.
 //
 //	not Formed                           doubles up to 1 s
 //	no other replica met, first minute   the same
@@ -91,7 +92,8 @@ func (d *discovery) nextInterval(last time.Duration, complete bool) time.Duratio
 // jitter randomizes d by up to 20 %, so that replicas don't search at the same time.
 func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 
-// search joins missing replicas, and reports whether the search is complete.
+// search joins missing replicas. It returns true if it found nothing wrong, so that the next search
+// can wait longer.
 func (d *discovery) search() (complete bool) {
 	seeds, seedsErr := d.m.findSeeds(d.m.ctx)
 	if address := d.m.chooseAddress(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
@@ -181,7 +183,7 @@ func chooseJoinTargets(missing []string, lost map[string]bool) []string {
 	return slices.Compact(chosen)
 }
 
-// sample returns up to n random addresses. The iteration order of a small map isn't random enough.
+// sample returns up to n of the addresses, chosen uniformly at random.
 func sample(addresses []string, n int) (some []string) {
 	for _, i := range rand.Perm(len(addresses))[:min(n, len(addresses))] {
 		some = append(some, addresses[i])

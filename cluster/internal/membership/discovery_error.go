@@ -58,8 +58,9 @@ func (m *Membership) JoinError() error {
 	return *err
 }
 
-// warnIfAlone warns once for each reason, after the replica has given up waiting for its cluster.
-// The first reason may hide the real one: DNS often learns a name some seconds after the start.
+// warnIfAlone logs why the replica found no cluster, once it has stopped waiting for one. Each
+// distinct reason is logged once, because the first may be transient: DNS often learns a name only
+// some seconds after the start.
 func (d *discovery) warnIfAlone(addresses []string) {
 	err := d.m.JoinError()
 	knowsOthers := len(d.m.known.members()) > 1

@@ -15,7 +15,7 @@ type seedAnswer uint8
 
 const (
 	untried  seedAnswer = iota
-	noAnswer            // the join failed, or the seed is this replica
+	noAnswer            // the seed couldn't be reached, or is this replica
 	accepts
 	rejects // the seed has another Secret or Cluster
 )

@@ -13,14 +13,14 @@ import (
 // formTimeout is how long a replica with seeds looks for a cluster. After that it forms its own.
 const formTimeout = 3 * time.Second
 
-// searchTimeout ends the wait for seeds that accept a connection, but don't answer. A's first
-// search picks frozen seeds, and waits for them for lag.MaxSilence. Its second search tries the
-// rest, and would wait just as long again.
+// searchTimeout bounds how long a new replica waits for seeds that accept a connection but don't
+// answer. Each search can wait lag.MaxSilence for such seeds, and trying all seeds may take two
+// searches. The bound spares the replica the second wait.
 const searchTimeout = lag.MaxSilence + formTimeout
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
-// seeds, has met an established member, or has searched enough. Once true, the result stays true.
-// The transition doesn't trigger the callback passed to Start.
+// seeds, has met a member that started well before it, or has finished searching. Once true, the
+// result stays true. The transition doesn't trigger the callback passed to Start.
 func (m *Membership) Formed() bool {
 	if m.formed.Load() {
 		return true
@@ -53,9 +53,9 @@ func (m *Membership) isEstablished(member *Member) bool {
 // replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others
 // may start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
-	// Load hasSearched before triedAllSeeds. In the other order, triedAllSeeds could stem from a
-	// search whose lookup failed and so had no seeds to try, and hasSearched from the next, which
-	// left seeds out.
+	// Load hasSearched before triedAllSeeds, because a search may finish in between. In the other
+	// order, both could read true while seeds are untried: triedAllSeeds from a search whose DNS
+	// lookup failed, and hasSearched from the next search, which tried only some seeds.
 	hasSearched := m.hasSearched.Load()
 	awaitsSeeds := !m.triedAllSeeds.Load() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {

@@ -36,7 +36,8 @@ func (m *Membership) probeInterval() time.Duration {
 	return 2 * min(max(minProbeTimeout, timeout), maxProbeTimeout)
 }
 
-// unnamed stands for an empty Config.Name in gossip. A real name has no space.
+// unnamed stands for an empty Config.Name in gossip. It can't clash with a real name, which
+// contains no space.
 const unnamed = "no name"
 
 // setSelf records the address at which other replicas reach the local replica.
@@ -142,7 +143,7 @@ func (m *Membership) Lost() []string { return m.lost(m.Roster()) }
 
 func (m *Membership) lost(roster *Roster) []string {
 	_, lost := m.known.addresses()
-	for _, member := range roster.Members { // some may only be slow
+	for _, member := range roster.Members { // gossip may have declared a slow member dead
 		delete(lost, member.Address)
 	}
 	return slices.Sorted(maps.Keys(lost))

@@ -57,8 +57,8 @@ func newMemberTable(own metadata, log *slog.Logger, now func() clock.Instant) *m
 	return &memberTable{log: log, now: now, changes: idle.NewSignal(), own: own, added: make(chan struct{}), byID: map[replica.Incarnation]memberState{}}
 }
 
-// members returns the live incarnations as Members without a Peer. It omits absent ones, and those
-// with another digest key, which map keys to different partitions.
+// members returns the live incarnations as Members without a Peer. It omits those that failed the
+// roll call, and those with another digest key, which map keys to different partitions.
 func (t *memberTable) members() (members []*Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

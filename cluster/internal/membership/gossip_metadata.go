@@ -13,8 +13,12 @@ import (
 // metadata is everything that a replica gossips about itself, besides its name and incarnation.
 // memberlist allows 512 bytes, and sends all bytes with every change.
 type metadata struct {
-	version     uint8  // latest frame version that both replicas support; set only by decoding
-	generation  uint64 // approximate start in Unix ms; the highest wins among incarnations of one name
+	// version is the latest frame version that both the described replica and the local one
+	// support. Only decodeMetadata sets it.
+	version uint8
+	// generation is the approximate start time in Unix ms. Of several incarnations with one name,
+	// the one with the highest generation is the member.
+	generation  uint64
 	fingerprint uint64 // identifies the digest key
 	leaving     bool
 	askOnly     bool

@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/pb"
 )
 
-// gossipPort is the transport of memberlist. memberlist keeps the first address of a member
-// forever. So gossipPort sends to the address in the member's metadata.
+// gossipPort is memberlist's transport. It sends to the current address in a member's metadata,
+// because memberlist itself keeps a member's first address forever.
 type gossipPort struct {
 	*port.Port
 	m *Membership
@@ -42,7 +42,8 @@ const (
 	tunnelTimeout = time.Second
 )
 
-// tunnel sends a message as a call, if datagrams may get lost. Like a datagram, the call may fail.
+// tunnelIfNeeded also sends a gossip message over TCP, as a call, if UDP to or from the node may be
+// blocked. It ignores errors, because gossip tolerates lost messages.
 func (m *Membership) tunnel(message []byte, node string) {
 	_, id, _ := port.ParseNodeName(node)
 	state, roster := m.port.TunnelTo(id), m.Roster()

@@ -94,8 +94,9 @@ func (m *Membership) awaitDeath(ctx context.Context, member *Member) {
 		case port.Accepted:
 			retries = dialRetries
 		case port.Unreachable:
-			// On a slow or lossy network, requests can get through while a new connection doesn't.
-			// A crashed member has been silent for longer than this when it is first suspected.
+			// Keep a member that answered recently: on a slow or lossy network, requests can get
+			// through while a new connection doesn't. This doesn't delay a failover, because a
+			// crashed member has been silent for longer by the time it is suspected.
 			answersRequests := began.Sub(member.Peer.LastAnswer()) <= 3*m.probeInterval()
 			if retries <= 0 && !answersRequests {
 				return
@@ -117,7 +118,8 @@ func (m *Membership) rejoin(ctx context.Context, member *Member) {
 	}
 }
 
-// resumeKind is the kind of the call that HasStayedMember sends.
+// resumeKind is the kind of a call that asks whether the sender has stayed a member during its
+// pause.
 const resumeKind = uint8(pb.CallKind_CALL_RESUME)
 
 // HasStayedMember reports whether all holders of buckets confirm that they have never removed the

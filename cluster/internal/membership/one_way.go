@@ -17,16 +17,16 @@ const (
 	// oneWayWarningDelay is how long connections must work in only one direction before a warning
 	// is logged. A member needs far less time to learn of a replica and connect.
 	oneWayWarningDelay = 10 * time.Second
-	// oneWayTTL is how long OneWay stays true while no peer is reachable. Discovery finds a lost
-	// member much sooner, so by then nobody is left to connect, and the last replica must be able
-	// to become ready.
+	// oneWayTTL is how long OneWay stays true while no peer is reachable. Discovery would find a
+	// living peer much sooner, so after this time the replica is the last one, and OneWay must no
+	// longer keep it from becoming ready.
 	oneWayTTL = 30 * time.Second
 )
 
 // OneWay reports whether the local replica reaches others, but none of them is connected to it.
-// That is normal for a moment after a join. Once it has lasted for oneWayWarningDelay, the result
-// stays true until a replica connects or none has answered for oneWayTTL, because the members come
-// and go meanwhile.
+// That is normal for a moment after a join. If it lasts for oneWayWarningDelay, the result stays
+// true until a replica connects or none has answered for oneWayTTL. Otherwise it would flap,
+// because such a replica keeps losing and finding its peers.
 func (m *Membership) OneWay() bool {
 	return !m.server.HasPeers() && (m.wasOneWay.Load() || m.expectsPeers())
 }
@@ -34,7 +34,7 @@ func (m *Membership) OneWay() bool {
 // expectsPeers reports whether any peer is reachable, and so should have connected to this replica.
 func (m *Membership) expectsPeers() bool {
 	roster := m.Roster()
-	if roster.byID[m.Self().ID] == nil { // the members connect to the newer replica with this name
+	if roster.byID[m.Self().ID] == nil { // a newer replica took our name, so nobody will connect to us
 		return false
 	}
 	for _, member := range roster.connected {
@@ -67,8 +67,9 @@ func (d *discovery) warnIfOneWay() {
 		"address", m.Self().Address)
 }
 
-// isInboundOnly reports whether others are connected to the local replica, which has no connection
-// to any member. That doesn't delay readiness, because members that have crashed look the same.
+// isInboundOnly reports whether others are connected to the local replica, but it can't connect to
+// any member. This state only causes a warning and doesn't delay readiness, because it also occurs
+// when the members have crashed.
 func (m *Membership) isInboundOnly() bool {
 	members := m.Roster().Members
 	isConnected := func(member *Member) bool { return member.Peer != nil && member.Peer.Health().IsConnected() }

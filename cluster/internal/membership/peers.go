@@ -12,8 +12,9 @@ const (
 	// answers again.
 	minSilence, maxSilence = 100 * time.Millisecond, time.Second
 
-	// The peer of a former member stays open for peerCloseDelay, because requests may be in flight.
-	// A peer that is still alive stays open for peerGracePeriod, because gossip may be wrong.
+	// The connection to a former member stays open for at least peerCloseDelay, because requests
+	// may be in flight. While the member answers, it stays open for up to peerGracePeriod, because
+	// gossip may be wrong about its death.
 	peerCloseDelay  = time.Second
 	peerGracePeriod = 30 * time.Second
 )

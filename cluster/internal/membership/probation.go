@@ -77,16 +77,16 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		switch {
 		case member.AskOnly:
 		case startsAfterCrash, staysOnProbation:
-			// This includes a newcomer that is already leaving. As a holder it would have to
-			// consent to each claim, and its different view would block them.
+			// Put even a leaving newcomer on probation. Otherwise each claim would need its
+			// consent, which it refuses while its view differs.
 			newcomers = append(newcomers, member)
 		case member.AcceptsPartitions() && before.Reachable():
 			hasOtherTaker = true
 		}
 	}
 	if !hasOtherTaker {
-		// Only newcomers could take partitions. With them on probation, a leaving replica would
-		// find nobody to hand its buckets to.
+		// Skip the probation, because only newcomers can take partitions. With them on probation, a
+		// leaving replica would find nobody to hand its buckets to.
 		return
 	}
 	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !containsID(next, member.ID) })
@@ -110,14 +110,14 @@ func (m *Member) probationLength() time.Duration {
 	return probationPeriod
 }
 
-// isPredecessor reports whether a crashed member may date from before a restart of the cluster: it
-// was never connected, or it started well before this replica.
+// mayPredateRestart reports whether a crashed member may date from before a restart of the cluster:
+// it was never connected, or it started well before this replica.
 func (m *Membership) isPredecessor(crashed *Member) bool {
 	return !crashed.Peer.Health().WasConnected || m.isEstablished(crashed)
 }
 
 // isNewCluster reports whether the local replica has just started, has no buckets, and reaches no
-// established member.
+// member that started well before it and can hold buckets.
 func (m *Membership) isNewCluster(last *Roster, next []*Member) bool {
 	isSurvivor := func(member *Member) bool { return m.isEstablished(member) && last.byID[member.ID].Reachable() }
 	return m.age() < formTimeout && !slices.ContainsFunc(next, isSurvivor) && !m.config.HasBuckets()

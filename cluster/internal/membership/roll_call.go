@@ -22,11 +22,12 @@ import (
 
 // This file is a second failure detector, for the states in which memberlist's is slow.
 //
-// Besides the holders of buckets, memberlist knows extras, which may vanish by the dozen: replicas
-// with AskOnly, and the replaced incarnations of a crash loop. Suppose that 30 workers vanish
-// together with the holder C. A's memberlist spends its probes on the workers, takes their silence
-// for trouble of its own and slows down, and then waits for them to confirm C's crash. In a small
-// cluster it even waits for nodes that have just ended. All that time C's partitions have no owner.
+// Besides the holders (the replicas that can hold buckets), memberlist tracks transient nodes,
+// which may vanish by the dozen: replicas with AskOnly, and the replaced incarnations of a crash
+// loop. Suppose that 30 workers vanish together with the holder C. A's memberlist spends its probes
+// on the workers, takes their silence for trouble of its own and slows down, and then waits for
+// them to confirm C's crash. In a small cluster it even waits for nodes that have just ended. All
+// that time C's partitions have no owner.
 //
 // So in those states A calls the roll: it probes all holders directly. If C is silent for a while,
 // A asks the other holders to probe C too, like SWIM's indirect probe. If none gets an answer, C is
@@ -34,8 +35,8 @@ import (
 // liveness.go.
 //
 // A takeover needs the same view everywhere. But B may have just joined, and see no reason to call
-// the roll, because gossip tells a newcomer nothing of suspected extras. So A tells the other
-// holders that C is absent.
+// the roll, because gossip doesn't tell a newcomer about nodes that are already suspected. So A
+// tells the other holders that C is absent.
 
 const (
 	// minMissedProbes is how many probe intervals a member must be silent before it is marked
@@ -44,13 +45,14 @@ const (
 	// rollCallPeriod is how long the roll call continues after gossip has recovered. Suspicions
 	// that memberlist raised earlier can take that long to expire.
 	rollCallPeriod = 10 * time.Second
-	// newcomerPeriod is how long a new member is told who is absent. It is enough for several roll
-	// calls.
+	// newcomerPeriod is how long after a member joins it is told which members failed the roll
+	// call. The period spans several rounds of probes.
 	newcomerPeriod = 3 * time.Second
 	// minConfirmers is how many live nodes memberlist needs to confirm a crash at full speed: one
 	// raises the suspicion, and two confirm it.
 	minConfirmers = 3
-	// endedNodeTTL is how long memberlist may still count a node that has ended.
+	// endedNodeTTL is how long memberlist may still include a dead or departed node in the size of
+	// the cluster.
 	endedNodeTTL = time.Minute
 )
 
@@ -60,8 +62,8 @@ const (
 	absentKind = uint8(pb.CallKind_CALL_ABSENT) // reports that the member failed the roll call
 )
 
-// callRoll probes all holders periodically while gossip may be slow or a member is absent. It runs
-// until Close.
+// rollCallLoop periodically pings the replicas that can hold buckets, while gossip may be slow to
+// detect a crash or a replica has failed the roll call. It runs until Close.
 func (m *Membership) callRoll() {
 	var until clock.Instant
 	silent := map[replica.Incarnation]clock.Instant{} // when each holder's silence began
@@ -93,8 +95,8 @@ func (m *Membership) hasAbsent() bool {
 	return slices.ContainsFunc(holders, func(s memberState) bool { return s.isAbsent })
 }
 
-// withoutReplaced removes the replaced incarnations that would get their name back, and marks them
-// as absent. last may be nil.
+// withoutReplaced returns alive without the old incarnations whose successor of the same name has
+// just died, and marks them as having failed the roll call. last may be nil.
 //
 // A crash loop has left the incarnations C1, C2 and C3, and gossip happens to declare C3 dead
 // first. C2 would now be the newest of that name and become a member, and after it C1. Each is long
@@ -116,8 +118,9 @@ func (m *Membership) withoutReplaced(last *Roster, alive []*Member) (rest []*Mem
 	return rest
 }
 
-// rollCallTargets returns the other holders that are members, or would be if they weren't absent.
-// After a crash loop, gossip may know hundreds more.
+// rollCallTargets returns the peers to ping: those that can hold buckets and are in the roster, or
+// are missing from it only because they failed the roll call. That leaves out replaced
+// incarnations, of which a crash loop can leave hundreds.
 func (m *Membership) rollCallTargets(roster *Roster) map[replica.Incarnation]memberState {
 	holders := m.known.holders(m.Self().ID)
 	maps.DeleteFunc(holders, func(id replica.Incarnation, s memberState) bool {
@@ -127,9 +130,9 @@ func (m *Membership) rollCallTargets(roster *Roster) map[replica.Incarnation]mem
 	return holders
 }
 
-// hasExtras reports whether gossip considers any extra alive: a replica with AskOnly, or a replaced
-// incarnation. Newcomers don't count, even on probation: when many starved replicas start, the
-// pings would starve them further.
+// hasTransientNodes reports whether gossip lists a node that is likely to vanish: a replica with
+// AskOnly, or an old incarnation of a restarted replica. New members don't count, because a roll
+// call would add load just when many replicas are starting and short of CPU.
 func (m *Membership) hasExtras() bool {
 	alive := m.known.members()
 	hasReplaced := len(newest(alive)) < len(alive)
@@ -145,9 +148,9 @@ func (r *Roster) countHolders() (n int) {
 	return n
 }
 
-// lacksConfirmers reports whether too few holders would be left to confirm a crash, while
-// memberlist expects confirmations from other nodes: extras, replicas on probation, or incarnations
-// that have just ended.
+// lacksConfirmers reports whether memberlist may be slow to confirm a crash: too few holders of
+// buckets would survive, so it would wait for confirmations from nodes that may be gone, such as
+// replicas with AskOnly, replicas on probation and old incarnations.
 func (m *Membership) lacksConfirmers(holders int, now clock.Instant) bool {
 	if m.config.AskOnly {
 		return false // otherwise hundreds of such replicas would ping a small cluster all the time
@@ -207,7 +210,8 @@ func (m *Membership) confirmAbsences(holders map[replica.Incarnation]memberState
 	})
 }
 
-// isAbsent asks the probers to ping target, and reports whether all confirm that it didn't answer.
+// allIndirectPingsFailed asks the probers to ping target, and reports whether all confirm that it
+// didn't answer.
 func (m *Membership) isAbsent(target *Member, probers []*Member) bool {
 	var isUnconfirmed atomic.Bool
 	forEachParallel(m, "probing", probers, func(prober *Member) {
@@ -238,8 +242,8 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(state.node, state.address)}), nil
 }
 
-// reportAbsentToNewcomers reports the absent members to the holders that may have joined too late
-// for the first report.
+// reportAbsentToNewcomers tells the recently joined members who failed the roll call, because they
+// may have missed the first announcement.
 func (m *Membership) reportAbsentToNewcomers(silent map[replica.Incarnation]clock.Instant) {
 	var absent []replica.Incarnation
 	var newcomers []*Member
@@ -274,7 +278,7 @@ func (m *Membership) receiveAbsent(payload []byte) error {
 	id := replica.Incarnation(report.Member)
 	if _, isOnRoll := m.rollCallTargets(m.Roster())[id]; isOnRoll {
 		m.known.setAbsent(id, true)
-		m.wakeRollCall.Send() // callRoll pings the member until it answers
+		m.wakeRollCall.Send() // rollCallLoop pings the member until it answers
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ type Member struct {
 	AskOnly bool            // the member holds no buckets
 	Peer    *transport.Peer // nil for the local replica
 
-	onProbation      bool          // the member holds no buckets yet; see probation.go
+	onProbation      bool          // the member gets no partitions yet; see probation.go
 	joinedAfterCrash bool          // the member started just after a crash
 	joinedInLoop     bool          // the member started during a crash loop that is still going on
 	firstSeen        clock.Instant // when gossip first reported the incarnation
@@ -93,8 +93,8 @@ type Roster struct {
 	byID         map[replica.Incarnation]*Member
 	connected    map[replica.Incarnation]*Member // members with an open Peer, including former members
 	publishedAt  clock.Instant                   // read from Config.Now
-	previousSize int                             // the previous roster's Size when this one was built
-	hasLost      bool                            // Lost wasn't empty when the roster was built
+	previousSize int                             // Size of the previous roster when this one was built
+	hasLost      bool                            // Membership.Lost wasn't empty when the roster was built
 }
 
 // newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the
@@ -230,14 +230,14 @@ func (r *Roster) Partitions(m *Member) int {
 	return r.Table.Owned(i)
 }
 
-// calmPeriod is how long a roster must last without a lost member before it counts as the whole
-// cluster.
+// shrinkDelay is how long a roster must stay unchanged, with no lost member, before Size drops to
+// its number of members.
 const calmPeriod = time.Minute
 
 // Size returns the number of replicas that may be running, by which a local share divides a limit.
 //
 // If A is cut off from nine others, its roster shrinks to one member, but the nine still admit
-// requests. A's share must stay a tenth. So the number falls only after calmPeriod without a lost
+// requests. A's share must stay a tenth. So the number falls only after shrinkDelay without a lost
 // member.
 func (r *Roster) Size(now clock.Instant) int {
 	if isCalm := !r.hasLost && now.Sub(r.publishedAt) >= calmPeriod; isCalm {
@@ -254,7 +254,7 @@ func (r *Roster) HasDialedAll() bool {
 	})
 }
 
-// Grace returns the longest transport.Peer.Grace of the members.
+// Grace returns the longest silence to expect from any member; see transport.Peer.Grace.
 func (r *Roster) Grace() (grace time.Duration) {
 	for _, m := range r.Members {
 		if m.Peer != nil {

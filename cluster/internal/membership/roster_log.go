@@ -12,7 +12,8 @@ func (m *Membership) logChanges(last, next *Roster) {
 			continue
 		}
 		about := log.With("replica", member.Name, "address", member.Address)
-		// The roster may lack the announcement, if the leave message followed it immediately.
+		// Ask m.known instead of reading member.Leaving: a replica may announce its leave and be
+		// gone before the next roster is built.
 		switch {
 		case member.AskOnly || m.known.hasAnnouncedLeave(member.ID):
 			about.Info("a replica has left")

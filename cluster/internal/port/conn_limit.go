@@ -10,11 +10,11 @@ import (
 )
 
 // Any host that reaches the port can open connections. connLimit bounds their number, especially
-// that of strangers: connections that haven't sent a valid hello. A replica sends its hello within
-// milliseconds, so at a bound connLimit closes the oldest stranger of the host with the most
-// strangers.
+// that of unauthenticated ones, which haven't sent a valid hello (hello.go). A replica
+// authenticates within milliseconds, so at a bound connLimit closes the oldest unauthenticated
+// connection of the host that has the most.
 const (
-	maxStrangers        = 256 // connections without a valid hello
+	maxStrangers        = 256 // from all hosts together
 	maxStrangersPerHost = 128 // an IPv6 /64 counts as one host
 	// maxConns bounds all connections. A member needs two, and two more while it restarts.
 	maxConns = 2048
@@ -26,7 +26,7 @@ type connLimit struct {
 	closed atomic.Bool
 
 	mu        sync.Mutex
-	open      int            // number of open connections, including strangers
+	open      int            // number of open connections, authenticated or not
 	strangers []*limitedConn // oldest first
 }
 
@@ -71,8 +71,8 @@ func (l *connLimit) Close() error {
 // IsClosed reports whether Close was called.
 func (l *connLimit) IsClosed() bool { return l.closed.Load() }
 
-// add registers c as a stranger. If that exceeds a bound, it returns the connection to close, which
-// may be c itself.
+// add registers c as an unauthenticated connection. If that exceeds a bound, it returns the
+// connection to close, which may be c itself.
 func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,14 +89,15 @@ func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	return l.strangers[slices.IndexFunc(l.strangers, func(o *limitedConn) bool { return perHost[o.host] == most })]
 }
 
-// admit stops counting c as a stranger.
+// markAuthenticated records that c comes from a replica of this cluster, so that it is never closed
+// to make room for a new connection.
 func (l *connLimit) admit(c *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.removeStranger(c)
 }
 
-// removeStranger removes c from l.strangers. l.mu is held.
+// removeUnauthenticated removes c from l.unauthenticated. l.mu is held.
 func (l *connLimit) removeStranger(c *limitedConn) {
 	l.strangers = slices.DeleteFunc(l.strangers, func(o *limitedConn) bool { return o == c })
 }

@@ -85,11 +85,11 @@ func (p *Port) recordRejection(from net.Addr, err error) {
 	p.config.Log.Warn("rejected a connection; it comes from a replica with another Secret or Cluster, or from another program", "from", from.String(), "error", bounded.Text(err.Error()))
 }
 
-// accept performs the server's TLS handshake, and verifies the client's hello. gRPC has set a
-// deadline.
+// accept performs the server's TLS handshake, and verifies the client's hello. It needs no timeout,
+// because gRPC has set a deadline on raw.
 func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 	defer recoverCallback(&err)
-	began := time.Now() // a client may send its hello before our handshake returns
+	began := time.Now() // read the clock first: the client's hello may precede Handshake's return
 	secure := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {

@@ -30,8 +30,9 @@ const (
 	// Config.UDPBufferSize.
 	maxDatagramBytes = 2048
 
-	// maxDatagramAge is how late or early a datagram may arrive. memberlist remembers dead members
-	// for 30 s (GossipToTheDeadTime). So a replayed datagram never brings a dead member back.
+	// maxDatagramAge is how far a datagram's timestamp may be from the current time. It is well
+	// below the 30 s for which memberlist remembers dead members (GossipToTheDeadTime), so a
+	// replayed datagram can't bring one back.
 	maxDatagramAge = 12 * time.Second
 
 	// readRetryDelay is the wait after a failed read, so that a broken socket causes no busy loop.
@@ -52,8 +53,8 @@ func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 }
 
 // openDatagram decrypts a datagram into a new buffer, and returns its message. It fails with
-// errStranger or errPredecessor unless a replica sealed the datagram for this incarnation at most
-// maxDatagramAge ago.
+// errInvalidDatagram or errForPredecessor unless a replica sealed the datagram for this incarnation
+// at most maxDatagramAge ago.
 func (p *Port) openDatagram(b []byte) (message []byte, err error) {
 	if len(b) < Overhead {
 		return nil, errStranger
@@ -70,7 +71,9 @@ func (p *Port) openDatagram(b []byte) (message []byte, err error) {
 		if p.hasMet(receiver) {
 			return nil, errStranger
 		}
-		return nil, errPredecessor // for a while all replicas, even this one, still gossip to it
+		// The datagram is probably for the previous process at this address, to which the replicas
+		// keep gossiping for a while.
+		return nil, errPredecessor
 	}
 	p.updateRemote(sender, func(r *remote) { r.tunnel.recordDatagram() })
 	return plain[timeBytes+incarnationBytes:], nil

@@ -21,7 +21,7 @@ import (
 // Only TunnelBothWays asks the other end for a tunnel. So two replicas can't keep each other's
 // tunnels open.
 
-// Tunnel says whether messages to a member need the tunnel.
+// Tunnel says whether gossip to a member must also be sent over TCP, because UDP may be blocked.
 type Tunnel uint8
 
 // The states of a tunnel.
@@ -31,16 +31,19 @@ const (
 	TunnelBothWays        // datagrams may not be reaching the local replica either
 )
 
-// datagramsToCloseTunnel is how many datagrams must arrive to end TunnelOneWay. A single datagram
-// is too few, because the member sends each tunneled message also as a datagram.
+// datagramsToCloseTunnel is how many datagrams must arrive from a member, with no new request for a
+// tunnel, to end TunnelOneWay. One would prove nothing, because each tunneled message is also sent
+// as a datagram.
 const datagramsToCloseTunnel = 3
 
 // tunnel is the state of the tunnel to a member.
 type tunnel struct {
 	lacksDatagram bool // no datagram has arrived since the last gossip stream
 	datagramsLeft int  // datagrams that must still arrive to end TunnelOneWay
-	received      int  // tunneled messages received after maxDatagramAge without a datagram
-	lastDatagram  time.Time
+	// tunneledWithoutUDP counts the messages that arrived through the tunnel while the last
+	// datagram was older than maxDatagramAge.
+	received     int
+	lastDatagram time.Time
 }
 
 func (t *tunnel) recordDatagram() {
@@ -72,7 +75,9 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 		if t == TunnelBothWays {
 			r.tunnel.datagramsLeft = datagramsToCloseTunnel
 		}
-		if time.Since(r.tunnel.lastDatagram) > maxDatagramAge { // in an overload, messages arrive in bursts
+		// Count the message only after a long gap in datagrams. In an overload, many tunneled
+		// messages can arrive in a row although UDP works.
+		if time.Since(r.tunnel.lastDatagram) > maxDatagramAge {
 			r.tunnel.received++
 		}
 		tunneled = r.tunnel.received

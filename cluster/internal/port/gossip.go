@@ -83,8 +83,9 @@ func (p *Port) DialAddressTimeout(to memberlist.Address, timeout time.Duration) 
 	if err != nil {
 		return nil, err
 	}
-	// An autoscaler starts N because A and B are overloaded. Their kernels accept N's connections,
-	// but their answers take seconds. If N gave up, it would form a second cluster.
+	// Give a join extra time. Suppose that an autoscaler starts N because A and B are overloaded.
+	// Their kernels accept N's connections, but their answers take seconds. If N gave up, it would
+	// form a second cluster.
 	var grace time.Duration
 	if isJoin := to.Name == ""; isJoin {
 		grace = lag.MaxSilence

@@ -28,7 +28,8 @@ var (
 	errIncarnation = errors.New("another replica has the address")
 )
 
-// ErrSelf is returned when a replica connects to itself, or a stranger echoes its hello.
+// ErrSelf is returned when a replica connects to itself, or the other end echoes the replica's own
+// hello.
 var ErrSelf = errors.New("the address belongs to this replica")
 
 // maxConnAge is the age at which connections under Config.TLS are closed. Then the peers connect
@@ -39,8 +40,10 @@ const maxConnAge = 10 * time.Minute
 // conn is a connection to another replica.
 type conn struct {
 	*tls.Conn
-	port          *Port
-	remote        uint64      // the other end's incarnation; before its hello, the expected one or 0 for any
+	port *Port
+	// remote is the incarnation at the other end. Until its hello arrives, it is the expected
+	// incarnation, or 0 to accept any.
+	remote        uint64
 	began         time.Time   // the earliest time at which the other end can have sent its hello
 	helloVerified bool        // the other end has sent a valid hello
 	expiry        *time.Timer // closes the connection at maxConnAge; nil without Config.TLS

@@ -19,7 +19,7 @@ func DeriveKey(secret []byte, cluster, purpose string) []byte {
 	if secret == nil {
 		secret = []byte(publicSecret)
 	}
-	return mac(secret, []byte("shoal "+purpose+": "+cluster)) // no purpose has a colon
+	return mac(secret, []byte("shoal "+purpose+": "+cluster)) // unambiguous, since purpose contains no colon
 }
 
 func mac(key, text []byte) []byte {

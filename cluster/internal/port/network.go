@@ -19,8 +19,12 @@ type Network interface {
 type osNetwork struct{}
 
 const (
-	listenTries = 10      // a free port for TCP may be taken for UDP
-	udpBuffer   = 2 << 20 // bytes, for bursts in large clusters; the kernel may allow less
+	// listenTries is how many ephemeral ports Open tries, because a port that is free for TCP may
+	// be taken for UDP.
+	listenTries = 10
+	// udpBufferBytes is the requested size of the UDP receive buffer, enough for bursts in large
+	// clusters. The kernel may grant less.
+	udpBuffer = 2 << 20
 )
 
 func (osNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {

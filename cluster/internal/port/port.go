@@ -12,7 +12,7 @@
 // connection (credentials.go). Both ends check the certificate of the other end (certificate.go,
 // user_tls.go), and begin with a hello (hello.go). Each datagram is sealed for one receiver
 // (datagram.go). All keys are derived from the secret and the name of the cluster (key.go). So gRPC
-// and memberlist get no byte from strangers, and two clusters never merge.
+// and memberlist get no unauthenticated byte, and two clusters never merge.
 package port
 
 import (
@@ -128,7 +128,7 @@ func (p *Port) Shutdown() error {
 
 // Counts holds the totals of refused traffic since Open.
 type Counts struct {
-	Dropped  int64 // datagrams that were not from a replica of this cluster, replayed, or too old
+	Dropped  int64 // datagrams that were replayed, too old, or from outside this cluster
 	Rejected int64 // connections without a valid certificate and hello
 }
 

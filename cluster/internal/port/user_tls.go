@@ -58,8 +58,8 @@ func strictTLS(c *tls.Config) *tls.Config {
 	return s
 }
 
-// recoverCallback turns a panic in a Config.TLS callback into an error, because the caller is a
-// goroutine of gRPC.
+// recoverCallback turns a panic in a Config.TLS callback into an error. Callbacks may run on gRPC's
+// goroutines, where a panic would crash the process.
 func recoverCallback(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("cluster: Config.TLS: a callback panicked: %v", p)

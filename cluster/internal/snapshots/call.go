@@ -13,9 +13,8 @@ import (
 const callTimeout = 10 * time.Second
 
 // These constants bound the calls that pile up when a Storage hangs, as a network drive can. Each
-// exceeds the normal concurrency; only saves hold much memory. maxDeletes allows for three batches,
-// because at shutdown both Maintain and Finish delete while Maintain's previous batch may still
-// run.
+// exceeds the normal concurrency. maxDeletes allows for three batches, because at shutdown both
+// Maintain and Finish delete while Maintain's previous batch may still run.
 const maxSaves, maxLoads, maxDeletes = 20, 12, 3*deleteConcurrency + 4
 
 // callStorage runs f, which calls the user's Storage, with callTimeout, and counts failures.

@@ -21,9 +21,11 @@ const (
 
 // series is the latest whole snapshot, with its latest changes.
 type series struct {
-	number         int      // sequence number of the whole snapshot
-	parts, changes []string // blob names; changes has at most one
-	changeBudget   int      // bytes of changes left before a whole snapshot is due
+	number int // sequence number of the whole snapshot
+	// parts names the blobs of the whole snapshot, and changes the one blob with its latest
+	// changes, if any.
+	parts, changes []string
+	changeBudget   int // bytes of changes that may be saved before a whole snapshot is due
 }
 
 // saveBuckets saves any unsaved buckets, either as a snapshot of changes or as a whole snapshot.
@@ -72,8 +74,8 @@ func (s *Saver) saveChanges(ctx context.Context, keys keyring, changes []byte) e
 // are safe on other replicas.
 func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
 	current := &s.saving.current
-	// CopyAll resets the change tracking, so the old series can't be continued even if this save
-	// fails.
+	// Make the next snapshot a whole one too if this save fails: CopyAll resets the change
+	// tracking, so the changes since the old whole snapshot are no longer known.
 	current.changeBudget = 0
 	next, err := s.writeParts(ctx, keys)
 	if err != nil {
@@ -110,9 +112,9 @@ func (s *Saver) writeParts(ctx context.Context, keys keyring) (next series, firs
 	return next, first
 }
 
-// endSeries forces the next snapshot to be a whole one, and makes it due if the series has saved
-// changes. Changes are useless without their whole snapshot, and after shutdown nobody would notice
-// its loss.
+// endSeries prepares the final save: it forces the next snapshot to be a whole one, and makes it
+// due if the last one held only changes. Changes can't be restored if their whole snapshot
+// vanishes, and after shutdown nobody would save it again.
 func (s *Saver) endSeries() {
 	s.saving.current.changeBudget = 0
 	if len(s.saving.current.changes) > 0 {

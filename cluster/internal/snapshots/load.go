@@ -27,7 +27,8 @@ type blob struct {
 	err     error // the blob is missing or unusable, and no retry would change that
 }
 
-// loadUnread restores the unread series, and returns the first error of the Storage.
+// loadUnread restores the snapshots that were listed but not loaded yet, and returns the first
+// error of the Storage.
 func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 	l := &s.loading
 	if len(l.unread) == 0 {
@@ -57,11 +58,12 @@ func (s *Saver) loadUnread(ctx context.Context, keys keyring) (first error) {
 	return first
 }
 
-// A batch is a group of series that are loaded into memory together. It may contain several small
-// series, but at most one large one.
+// A batch is a group of series (whole snapshots with their changes) that are loaded into memory
+// together. It may contain several small series, but at most one large one.
 type batch struct{ series, blobs []snapshotName }
 
-// batches groups the unread series into batches.
+// batches groups the snapshots that aren't loaded yet into batches of about loadConcurrency blobs.
+// A whole snapshot and its changes are always in the same batch.
 func (l *loadState) batches() (all []batch) {
 	blobs := map[snapshotName][]snapshotName{}
 	for n := range l.listed {
@@ -78,7 +80,8 @@ func (l *loadState) batches() (all []batch) {
 	return append(all, next)
 }
 
-// loadBlobs loads the named blobs. It returns them and any storage errors, both keyed by series.
+// loadBlobs loads the named blobs. It returns them and any storage errors, both keyed by the whole
+// snapshot that they belong to.
 func (s *Saver) loadBlobs(ctx context.Context, keys keyring, names []snapshotName) (map[snapshotName][]blob, map[snapshotName]error) {
 	blobs, errs := map[snapshotName][]blob{}, map[snapshotName]error{}
 	for some := range slices.Chunk(names, loadConcurrency) {
@@ -111,8 +114,8 @@ func (s *Saver) loadBlob(ctx context.Context, keys keyring, n snapshotName) (blo
 	})
 }
 
-// restoreSeries restores the series n from its blobs. It returns the number of usable blobs, and an
-// error for each unusable one.
+// restoreSeries restores the whole snapshot n and its latest changes from blobs. It returns the
+// number of usable blobs, and an error for each unusable one.
 func (s *Saver) restoreSeries(n snapshotName, blobs []blob) (usable int, unusable map[snapshotName]error) {
 	changes := latestChanges(blobs)
 	unusable = map[snapshotName]error{}
@@ -133,12 +136,12 @@ func (s *Saver) restoreSeries(n snapshotName, blobs []blob) (usable int, unusabl
 	}
 	if len(files) > 0 {
 		s.loading.restored[n] = files
-		delete(s.loading.orphans, n) // after a Reload, the owners must be asked again
+		delete(s.loading.orphans, n) // if n was loaded before, the owners must save its buckets again
 	}
 	return usable, unusable
 }
 
-// latestChanges returns the latest usable changes of a series, or the zero blob.
+// latestChanges returns the newest usable snapshot of changes among the blobs, or the zero blob.
 func latestChanges(series []blob) (latest blob) {
 	for _, b := range series {
 		hasChanges := b.err == nil && b.name.base != 0
@@ -149,7 +152,8 @@ func latestChanges(series []blob) (latest blob) {
 	return latest
 }
 
-// restoreBlob restores the overrides, or a part of a whole snapshot together with its changes.
+// restoreBlob restores the content of b: either the overrides, or buckets of a whole snapshot, to
+// which it applies changes.
 func (s *Saver) restoreBlob(b, changes blob) error {
 	switch {
 	case b.err != nil:

@@ -11,8 +11,9 @@ import (
 // deletes it. Then A's next changes can't be restored. So a check follows each save within
 // checkInterval, and Finish makes a last one.
 
-// checkInterval is the minimum time between two checks for missing blobs. Other replicas won't
-// delete a series in between, because they wait until it is unchanged for orphanCheckInterval.
+// missingCheckInterval is the minimum time between two checks for missing blobs. Other replicas
+// won't delete our snapshots between a save and its check, because they first wait for
+// orphanCheckInterval without a new save.
 const checkInterval = orphanCheckInterval / 2
 
 // neededBlobs returns the names of the snapshots that a restart needs from this replica.

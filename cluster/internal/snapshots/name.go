@@ -10,12 +10,13 @@ import (
 // snapshotName is the name of a blob.
 type snapshotName struct {
 	writer replica.Incarnation
-	part   int // part index, from 0; only a large whole snapshot has several parts
+	part   int // index of the blob in its snapshot, from 0; a large snapshot has several
 	number int // the writer's sequence number for the snapshot, from 1
 	base   int // in a snapshot of changes, the number of its whole snapshot; otherwise 0
 }
 
-// overridesPart marks a snapshot of the overrides. No snapshot of buckets has so many parts.
+// overridesPart is the value of snapshotName.part that marks a snapshot of the overrides. No
+// snapshot of buckets has so many blobs.
 const overridesPart = 999
 
 const wholeFormat, changesFormat = "shoal-%016x-%03d-%d", "shoal-%016x-%03d-%d-%d"
@@ -27,7 +28,8 @@ func (n snapshotName) String() string {
 	return fmt.Sprintf(changesFormat, uint64(n.writer), n.part, n.base, n.number)
 }
 
-// series returns the name that identifies n's series: the name of part 0 of the whole snapshot.
+// series returns the name shared by a whole snapshot and its later changes: the name of the whole
+// snapshot's first blob.
 func (n snapshotName) series() snapshotName {
 	return snapshotName{writer: n.writer, number: cmp.Or(n.base, n.number)}
 }

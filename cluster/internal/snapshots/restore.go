@@ -20,14 +20,16 @@ const (
 
 // loadState tracks the snapshots that other processes have written.
 type loadState struct {
-	listed   map[snapshotName]bool  // blobs in the last listing; nil at first and after a Reload
+	// listed holds the blobs of the last listing that have been queued for loading, then or
+	// earlier. It is nil at first and after a Reload.
+	listed   map[snapshotName]bool
 	unusable map[snapshotName]error // listed blobs that no retry would restore, and why
-	// In the fields below, a name identifies a whole series; see snapshotName.series.
+	// In the fields below, a name identifies a series: a whole snapshot with its later changes.
 	unread     []snapshotName            // series listed but not loaded yet
 	restored   map[snapshotName][]string // usable blobs of each loaded series, until it is discarded
-	superseded map[snapshotName]bool     // series that Restore found to be redundant
-	orphans    map[snapshotName]bool     // orphans whose buckets the owners were asked to save
-	discardAt  time.Time                 // when to run discardDelivered; zero if not scheduled
+	superseded map[snapshotName]bool     // series that were no longer needed when Restore ended
+	orphans    map[snapshotName]bool     // series of departed writers that the owners were asked to save
+	discardAt  time.Time                 // when to run discardResaved; zero if not scheduled
 	giveUpAt   time.Time                 // when the last Reload's grace period ends
 	listedAt   time.Time
 	failing    bool
@@ -78,10 +80,10 @@ func (l *loadState) checkKeyMismatch() (found error) {
 // Otherwise its buckets may lack any amount of usage.
 func (s *Saver) IsRestored() bool { return !s.mustReload.Load() && s.isRestored.Load() }
 
-// discardSuperseded discards the orphans whose buckets were also found in other snapshots, so that
-// a crash loop doesn't fill the storage. Call it only once the members are known, or it could
-// discard a live owner's snapshot. That would lose buckets: the other snapshot may belong to a
-// former owner, which soon drops them, and the owner saves them again only after a change.
+// discardSuperseded discards the snapshots of departed replicas whose buckets were also found in
+// other snapshots, so that a crash loop doesn't fill the storage. Call it only once the members are
+// known. Before that, a live owner looks departed, and discarding its snapshot could lose buckets:
+// it saves them again only after a change, and the other snapshot may be deleted soon.
 func (s *Saver) discardSuperseded() {
 	s.discardOrphans(func(n snapshotName) bool { return s.loading.superseded[n] })
 	s.loading.superseded = nil
@@ -95,9 +97,10 @@ func (s *Saver) Reload() {
 	s.wakeMaintain.Send()
 }
 
-// Leave asks the owners, in the background, to save the buckets of restored orphans, so that
-// Maintain can delete the orphans when it ends. Left behind, they could undo later resets. Call
-// Leave once the members are known, and before waiting for the handover of the partitions.
+// Leave asks the owners, in the background, to save the buckets that were restored from snapshots
+// of departed replicas. Maintain can then delete those snapshots when it ends; if they stayed, a
+// later restore could undo resets. Call Leave once the members are known, and before waiting for
+// the handover of the partitions.
 func (s *Saver) Leave() {
 	s.mustAskOwners.Store(true)
 	s.wakeMaintain.Send()
@@ -166,7 +169,8 @@ func (s *Saver) awaitMaintenance(ctx context.Context) bool {
 // isOrphan reports whether the writer of a snapshot is gone. A member deletes its own snapshots.
 func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.writer) }
 
-// discardDelivered discards the orphans whose buckets the owners have saved again.
+// discardResaved discards the snapshots of departed replicas once the current owners have saved
+// their buckets.
 func (s *Saver) discardDelivered(ctx context.Context) {
 	l := &s.loading
 	l.discardAt = time.Now().Add(orphanCheckInterval)
@@ -177,21 +181,24 @@ func (s *Saver) discardDelivered(ctx context.Context) {
 	if hasNew := s.askAboutOrphans(); !hasNew {
 		l.discardAt = time.Time{}
 	}
-	// List the storage again. In a deploy, the last old replica leaves after the last new one has
-	// started, so nobody else would delete its snapshots before their secret is retired.
+	// List the storage again, to find the snapshots of replicas that have left since. In a deploy,
+	// the last old replica leaves after the last new one has started, so its snapshots would
+	// otherwise stay, and become unreadable when the secret changes.
 	s.mustList.Store(true)
 	s.load(ctx)
-	// Keep a series that load has just removed from l.orphans: its writer, on the other side of a
-	// split, has saved further changes.
+	// Keep a snapshot that load has just reloaded, and so removed from l.orphans. Its writer is
+	// alive on the other side of a split, and has saved further changes.
 	s.discardOrphans(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
 }
 
-// areOrphansDelivered reports whether the owners have saved the orphans that they were asked about.
+// areOrphansResaved reports whether this replica's saves are working, and the owners have confirmed
+// the saves that askOwnersToSaveOrphans requested.
 func (s *Saver) areOrphansDelivered() bool { return !s.isFailing() && s.Buckets.OwnersHaveSaved() }
 
-// askAboutOrphans records which restored snapshots are orphans, and reports whether any are new. If
-// so, it asks the owners to confirm that they have saved the buckets: the writer may have left a
-// moment ago, before the next owners saved its partitions.
+// askOwnersToSaveOrphans asks the owners to confirm that they have saved their buckets, if any
+// restored snapshot has become an orphan (its writer is gone) since the last call. Until they
+// confirm, the orphan may be the only saved copy. It updates s.loading.orphans, and reports whether
+// it asked.
 func (s *Saver) askAboutOrphans() (hasNew bool) {
 	l := &s.loading
 	known := l.orphans
@@ -208,7 +215,8 @@ func (s *Saver) askAboutOrphans() (hasNew bool) {
 	return hasNew
 }
 
-// discardOrphans discards the orphans that satisfy isChosen, unless an owner still needs them.
+// discardOrphans discards the restored snapshots that satisfy isChosen and whose writer is gone,
+// unless an owner still needs them.
 func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 	for n, files := range s.loading.restored {
 		// Check isOrphan again: the writer may have become a member in the meantime, and this may
@@ -220,8 +228,8 @@ func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 	}
 }
 
-// load restores the snapshots that list finds. After an error, the next call loads the remaining
-// ones. Only the first of consecutive errors is logged.
+// load restores the snapshots that queueUnread finds. After an error, the next call loads the
+// remaining ones. Only the first of consecutive errors is logged.
 func (s *Saver) load(ctx context.Context) {
 	keys, err := s.keyring(ctx)
 	if err == nil {
@@ -240,9 +248,9 @@ func (s *Saver) load(ctx context.Context) {
 	}
 }
 
-// list lists the storage if mustList is set, and queues snapshots of other processes for loading,
-// each replica's latest first. It queues all of them on the first call and after a Reload, and
-// otherwise only new orphans.
+// queueUnread lists the storage if mustList is set, and queues snapshots of other processes for
+// loading, each replica's latest first. It queues all of them on the first call and after a Reload,
+// and otherwise only new ones whose writer is gone.
 func (s *Saver) list(ctx context.Context) error {
 	if !s.mustList.Swap(false) {
 		return nil

@@ -108,14 +108,14 @@ type Saver struct {
 	mustList              atomic.Bool // the storage may have new snapshots
 	mustReload            atomic.Bool // Reload was called, and Maintain hasn't handled it yet
 	isRestored            atomic.Bool // all listed snapshots were loaded and usable
-	mustAskOwners         atomic.Bool // Leave was called, so Maintain must run askAboutOrphans
+	mustAskOwners         atomic.Bool // Leave was called, and Maintain hasn't handled it yet
 	knowsMembers          atomic.Bool // set at the first save, when the replica has had time to join
 	abandoned             nameList    // snapshots whose save was abandoned, but may have succeeded
 	obsolete              nameList    // snapshots to delete
 	merged                nameList    // snapshots of overrides that we merged but haven't saved yet
 
 	unchecked atomic.Pointer[[]string] // saved blobs that checkSaved has yet to verify
-	checkAt   time.Time                // earliest next check; used only by Maintain
+	checkAt   time.Time                // when checkSaved may next list the storage; used only by Maintain
 	missing   nameList                 // saved blobs that have vanished from the storage
 
 	unsavedSince                 atomic.Pointer[time.Time] // when saves began to fail, or nil
