@@ -344,9 +344,9 @@ func printable(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) < 0
 }
 
-// connectDelay estimates how long a new connection takes. A RequestTimeout above the default is a
+// connectMargin estimates how long a new connection takes. A RequestTimeout above the default is a
 // sign of distant replicas, and the handshakes take three round trips.
-func (c Config) connectDelay() time.Duration {
+func (c Config) connectMargin() time.Duration {
 	const longest = time.Second // capped, because it delays a new replica's readiness
 	return min(max(0, 2*(c.RequestTimeout-defaultRequestTimeout)), longest)
 }

@@ -142,7 +142,7 @@ func (m *model) happen(c *cluster, e event, seed replica.Incarnation) bool {
 		m.hear(c, e.process, e.other, hasDeparted)
 	case forces:
 		part := m.load(r)
-		forced := part.Force(m.view(e.process, r), e.other)
+		forced := part.ForceConsent(m.view(e.process, r), e.other)
 		r.save(part)
 		return forced
 	case suspends:

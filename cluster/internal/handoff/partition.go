@@ -66,11 +66,11 @@ func (p *Partition) StartClaim(v *replica.View) {
 	}
 	p.version = Version{p.version.Counter + 1, v.Self}
 	p.claim = &claim{version: p.version}
-	p.Force(v, v.Self) // count the claimant's own consent
+	p.ForceConsent(v, v.Self) // count the claimant's own consent
 }
 
 // AwaitsConsent reports whether a claim is in progress and still needs the member's consent.
-func (p *Partition) Awaits(member replica.Incarnation) bool {
+func (p *Partition) AwaitsConsent(member replica.Incarnation) bool {
 	return p.claim != nil && !slices.Contains(p.claim.consented, member)
 }
 
@@ -108,7 +108,7 @@ func (p *Partition) Pending(v *replica.View, to, likelyOwner replica.Incarnation
 		return Message{}, false
 	case p.state == Sending && p.receiver == to:
 		m.Kind = Transfer
-	case p.Awaits(to) && slices.Contains(v.Members, to):
+	case p.AwaitsConsent(to) && slices.Contains(v.Members, to):
 		m.Kind, m.Version, m.View = Claim, p.claim.version, v.Hash
 	case p.state == Uncertain && likelyOwner == to:
 		m.Kind = Query
@@ -121,8 +121,8 @@ func (p *Partition) Pending(v *replica.View, to, likelyOwner replica.Incarnation
 // ForceConsent counts a silent member as consenting, so that a dead link can't block a claim
 // forever. It reports whether a claim was waiting for the member. Use it only after a long silence:
 // if the member is the owner, the claim creates a second owner, as a network split does.
-func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
-	if !p.Awaits(silent) || !slices.Contains(v.Members, silent) {
+func (p *Partition) ForceConsent(v *replica.View, silent replica.Incarnation) bool {
+	if !p.AwaitsConsent(silent) || !slices.Contains(v.Members, silent) {
 		return false
 	}
 	p.claim.consented = append(p.claim.consented, silent)
@@ -132,7 +132,7 @@ func (p *Partition) Force(v *replica.View, silent replica.Incarnation) bool {
 
 // completeClaim begins the ownership if all members have consented.
 func (p *Partition) completeClaim(v *replica.View) {
-	if !slices.ContainsFunc(v.Members, p.Awaits) {
+	if !slices.ContainsFunc(v.Members, p.AwaitsConsent) {
 		p.own(p.claim.version)
 	}
 }

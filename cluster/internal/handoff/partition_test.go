@@ -59,8 +59,8 @@ func TestSteps(t *testing.T) {
 		{"claim by the owner", before(Owned), func(p *Partition) { p.StartClaim(pair()) }, Owned, false},
 		{"claim by a sender", before(Sending), func(p *Partition) { p.StartClaim(pair()) }, Sending, false},
 		{"claim by a leaving replica", before(None), func(p *Partition) { p.StartClaim(leavingPair()) }, None, false},
-		{"forced consent", claiming(None), func(p *Partition) { p.Force(pair(), 1) }, Owned, false},
-		{"forced consent of a stranger", claiming(None), func(p *Partition) { p.Force(pair(), 3) }, None, true},
+		{"forced consent", claiming(None), func(p *Partition) { p.ForceConsent(pair(), 1) }, Owned, false},
+		{"forced consent of a stranger", claiming(None), func(p *Partition) { p.ForceConsent(pair(), 3) }, None, true},
 
 		{"suspension of the owner", before(Owned), (*Partition).Suspend, Uncertain, false},
 		{"suspension of a sender", before(Sending), (*Partition).Suspend, Sending, false},

@@ -81,11 +81,11 @@ func (o *Ownership) collectChanges() {
 	o.Store.Changes(now, wanted, func(i int, changes []byte) { o.table.PutChanges(i, changes, now) })
 }
 
-func (o *Ownership) sendCopyBatch(ctx context.Context, c partition.Call) {
+func (o *Ownership) sendCopyBatch(ctx context.Context, c partition.CopyCall) {
 	err := o.send(ctx, c.To, c.Batch)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.table.CopiesEnded(c, err != nil, o.Now())
+	o.table.CopyCallEnded(c, err != nil, o.Now())
 }
 
 func (o *Ownership) repeatDrops() {

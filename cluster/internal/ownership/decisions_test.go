@@ -97,7 +97,7 @@ func sendWholeCopy(t *testing.T, o *Ownership, i int) {
 	o.mu.Lock()
 	o.table.PutChanges(i, nil, o.Now())
 	failed, _ := o.table.TakeCopies()
-	o.table.CopiesEnded(failed[0], true, o.Now())
+	o.table.CopyCallEnded(failed[0], true, o.Now())
 	o.mu.Unlock()
 	o.chooseStandby(i)
 	o.mu.Lock()

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	leaveInterval = 10 * time.Millisecond
-	// aloneTimeout is how long HandOver keeps trying while all other members are unreachable or
+	handOverPollInterval = 10 * time.Millisecond
+	// noReceiverTimeout is how long HandOver keeps trying while all other members are unreachable or
 	// leaving.
-	aloneTimeout = time.Second
+	noReceiverTimeout = time.Second
 	// passOnTimeout is how long a leaving replica may spend passing its retired copies to a member.
 	passOnTimeout = time.Second
 )
@@ -37,15 +37,15 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 	// Save once more, without the partitions that are safe elsewhere. Their old counts in our last
 	// snapshot could otherwise undo a later reset.
 	defer o.SaveAgain()
-	left := partition.Unfinished{Needed: ring.Partitions}
-	for lastReachable := o.Now(); ; idle.Sleep(ctx, leaveInterval) {
+	left := partition.Unfinished{Unconfirmed: ring.Partitions}
+	for lastReachable := o.Now(); ; idle.Sleep(ctx, handOverPollInterval) {
 		now := o.Now()
 		latest := o.unfinished(now)
 		if latest.HasReceiver {
 			lastReachable = now
 		}
 		err := context.Cause(ctx)
-		if now.Sub(lastReachable) > aloneTimeout {
+		if now.Sub(lastReachable) > noReceiverTimeout {
 			err = errNoReceiver
 		}
 		if latest.IsReplaced { // a newer replica took our name, so the latest counts mean nothing
@@ -54,16 +54,16 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 			left = latest
 		}
 		switch {
-		case left.Needed+left.Unreported+left.Unsafe == 0:
+		case left.Unconfirmed+left.Unreported+left.WithoutBackup == 0:
 			return nil
 		case err == nil:
 			continue
-		case left.Needed > 0:
-			return fmt.Errorf("ownership: %d partitions were not handed over: %w", left.Needed, err)
+		case left.Unconfirmed > 0:
+			return fmt.Errorf("ownership: %d partitions were not handed over: %w", left.Unconfirmed, err)
 		case left.Unreported > 0:
 			return fmt.Errorf("ownership: degraded charges in %d partitions were not reported: %w", left.Unreported, err)
 		}
-		o.Log.WarnContext(ctx, "some partitions have no standby or no snapshot yet, so a crash of their owner would reset limits", "partitions", left.Unsafe)
+		o.Log.WarnContext(ctx, "some partitions have no standby or no snapshot yet, so a crash of their owner would reset limits", "partitions", left.WithoutBackup)
 		return nil
 	}
 }
@@ -81,7 +81,7 @@ func (o *Ownership) PassOnRetired(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, passOnTimeout)
 	defer cancel()
 	o.mu.Lock()
-	to := o.table.OldMember(o.Now())
+	to := o.table.LongRunningMember(o.Now())
 	o.mu.Unlock()
 	if to == 0 {
 		return

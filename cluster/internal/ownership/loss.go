@@ -36,7 +36,7 @@ func (o *Ownership) recordLossUnlessSaved(i int, reason error) {
 		o.losses.awaitingReload = map[int]error{}
 	}
 	o.losses.awaitingReload[i] = reason
-	o.Reload()
+	o.ReloadSnapshots()
 }
 
 // Refill calls load, which should Restore the snapshots of all other replicas. Partitions that were

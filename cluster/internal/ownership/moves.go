@@ -57,8 +57,8 @@ func (o *Ownership) startDueCalls(ctx context.Context) (isActive bool) {
 		return isActive
 	}
 	for _, to := range o.View().Members {
-		if len(due[to]) > 0 && !o.calling[to] {
-			o.calling[to] = true
+		if len(due[to]) > 0 && !o.callsInFlight[to] {
+			o.callsInFlight[to] = true
 			o.Go("calling about partitions", func() { o.sendDue(ctx, to, due[to]) })
 		}
 	}
@@ -70,7 +70,7 @@ func (o *Ownership) sendDue(ctx context.Context, to replica.Incarnation, due []i
 	defer func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		delete(o.calling, to)
+		delete(o.callsInFlight, to)
 	}()
 	batch := partition.NewBatch(to)
 	// In two cases, probe the member B with an empty batch first:

@@ -40,9 +40,9 @@ type Config struct {
 	SavesSnapshots bool // snapshots are enabled
 	// ReloadSnapshots schedules a call of Refill, which loads the other replicas' snapshots. It is
 	// used only if SavesSnapshots is set, and must not block.
-	Reload       func()
-	Checks       bool          // verify the invariants after each step; for tests
-	ConnectDelay time.Duration // extra time for distant replicas to connect to a new member
+	ReloadSnapshots func()
+	CheckInvariants bool          // verify the invariants after each step; for tests
+	ConnectMargin   time.Duration // extra time for distant replicas to connect to a new member
 
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the
 	// payload. The timeout grows if either replica is overloaded.
@@ -85,7 +85,7 @@ type Ownership struct {
 
 	mu             sync.Mutex // never held during a call
 	table          *partition.Table
-	calling        map[replica.Incarnation]bool // members to which moveLoop has a call in flight
+	callsInFlight  map[replica.Incarnation]bool // members to which moveLoop has a call in flight
 	progress       saveProgress
 	losses         losses
 	suspensions    int64
@@ -95,18 +95,18 @@ type Ownership struct {
 // New returns an Ownership that owns nothing.
 func New(c Config) *Ownership {
 	o := &Ownership{
-		Config:     c,
-		charges:    chargeQueue{max: cmp.Or(c.Store.Stats().MaxBytes/bytesPerCharge, defaultMaxCharges)},
-		movesDue:   idle.NewSignal(),
-		copiesDue:  idle.NewSignal(),
-		reportsDue: idle.NewSignal(),
-		saveDue:    idle.NewSignal(),
-		calling:    map[replica.Incarnation]bool{},
+		Config:        c,
+		charges:       chargeQueue{max: cmp.Or(c.Store.Stats().MaxBytes/bytesPerCharge, defaultMaxCharges)},
+		movesDue:      idle.NewSignal(),
+		copiesDue:     idle.NewSignal(),
+		reportsDue:    idle.NewSignal(),
+		saveDue:       idle.NewSignal(),
+		callsInFlight: map[replica.Incarnation]bool{},
 	}
 	o.table = partition.NewTable(partition.Config{
-		Self: c.Self, Partitions: ring.Partitions, MaxLedgerSize: o.charges.max, Checks: c.Checks,
+		Self: c.Self, Partitions: ring.Partitions, MaxLedgerSize: o.charges.max, CheckInvariants: c.CheckInvariants,
 		Store: storeAdapter{o}, SilentSince: c.SilentSince, IsCutOff: c.IsCutOff,
-		TakeCharges: o.charges.take, ScheduleCopies: o.copiesDue.Send, ConnectDelay: c.ConnectDelay,
+		TakeCharges: o.charges.take, ScheduleCopies: o.copiesDue.Send, ConnectMargin: c.ConnectMargin,
 	})
 	o.Routes = o.table.Routes
 	o.arrival.Store(make(chan struct{}))
@@ -147,9 +147,9 @@ func (o *Ownership) Run(ctx context.Context) {
 	o.moveLoop(ctx)
 }
 
-// Arrival returns a channel that is closed when this replica next acquires a partition, or resumes
+// PartitionArrived returns a channel that is closed when this replica next acquires a partition, or resumes
 // after a pause. Get the channel before checking the Store, or a wakeup may be missed.
-func (o *Ownership) Arrival() <-chan struct{} { return o.arrival.Load().(chan struct{}) }
+func (o *Ownership) PartitionArrived() <-chan struct{} { return o.arrival.Load().(chan struct{}) }
 
 func (o *Ownership) announceArrival() { close(o.arrival.Swap(make(chan struct{})).(chan struct{})) }
 

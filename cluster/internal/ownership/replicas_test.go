@@ -93,7 +93,7 @@ func (g *group) join(name string) *member {
 func (g *group) start(name string) *member {
 	m := &member{name: name}
 	m.Ownership = New(Config{
-		Self: replica.Incarnation(len(g.all) + 1), Store: store.New(store.Config{TrackChanges: true}), Answers: &m.answers, Slots: noSlots{}, Checks: true,
+		Self: replica.Incarnation(len(g.all) + 1), Store: store.New(store.Config{TrackChanges: true}), Answers: &m.answers, Slots: noSlots{}, CheckInvariants: true,
 		Call: func(ctx context.Context, to replica.Incarnation, kind uint8, b []byte, timeout time.Duration) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
@@ -322,7 +322,7 @@ func (g *group) ask(asker *member, r *store.Request, v *store.Verdict) bool {
 		if living := g.living(); !slices.Contains(living, asker) { // has left meanwhile
 			asker = living[0]
 		}
-		arrival := asker.Arrival()
+		arrival := asker.PartitionArrived()
 		if asker.Store.Decide(r, g.now(), v) {
 			return true
 		}

@@ -86,7 +86,7 @@ func (o *Ownership) appendShard(b []byte, shard int) []byte {
 	var saved pb.SavedPartitions
 	now := o.Now()
 	o.Store.CopySaved(shard, now, func(i int, buckets []byte) {
-		saved.Partitions = append(saved.Partitions, o.table.Save(i, buckets, now)...)
+		saved.Partitions = append(saved.Partitions, o.table.CopiesToSave(i, buckets, now)...)
 	})
 	return pb.Append(b, &saved)
 }
@@ -115,7 +115,7 @@ func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) 
 	var saved pb.SavedPartitions
 	for i := first; i < end; i++ {
 		changes, age, isKnown := o.Store.CopyUnsaved(i, o.Now())
-		copies := o.table.Save(i, changes, o.Now())
+		copies := o.table.CopiesToSave(i, changes, o.Now())
 		if len(copies) == 0 {
 			continue
 		}

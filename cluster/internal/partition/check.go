@@ -7,7 +7,7 @@ import (
 
 // checkInvariants returns an error if an invariant is broken. The invariants hold after every state
 // transition.
-func (p *partition) check() error {
+func (p *partition) checkInvariants() error {
 	isOwner, route := p.isOwner(), &p.routes[p.number]
 	for _, invariant := range []struct {
 		text  string
@@ -23,13 +23,13 @@ func (p *partition) check() error {
 		{"an owner has no retired copy", !isOwner || p.retired == nil},
 		{"an owner waits for no confirmation", !isOwner || p.retention == released},
 		{"only an owner has a standby", isOwner || p.standby == standby{}},
-		{"only an owner has a successor", isOwner || p.refusals.successor == 0},
-		{"a successor is a member", p.refusals.successor == 0 || slices.Contains(p.view.Members, p.refusals.successor)},
-		{"a successor hasn't refused", !p.refusals.hasRefused(p.refusals.successor, p.now)},
-		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.refusals.successor != p.Self},
+		{"only an owner has a successor", isOwner || p.refusals.mergeTarget == 0},
+		{"a successor is a member", p.refusals.mergeTarget == 0 || slices.Contains(p.view.Members, p.refusals.mergeTarget)},
+		{"a successor hasn't refused", !p.refusals.hasRefused(p.refusals.mergeTarget, p.now)},
+		{"a replica isn't its own standby or successor", p.standby.replica != p.Self && p.refusals.mergeTarget != p.Self},
 		{"a standby with a whole copy has a name", !isOwner || p.standby.missingSince != 0 || p.standby.replica != 0},
 		{"consents belong to a running claim", p.handoff.Claiming() || len(p.consents) == 0},
-		{"an owner knows no other owner", !isOwner || p.namedOwner.replica == 0},
+		{"an owner knows no other owner", !isOwner || p.vouchedOwner.replica == 0},
 		{"no copy is later than the latest known owner", !p.position.version.After(p.handoff.Version())},
 	} {
 		if !invariant.holds {

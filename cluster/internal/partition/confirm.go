@@ -50,7 +50,7 @@ func (p *partition) shouldRequestConfirmation() bool {
 
 // reportRecipient returns the recipient of this replica's reports and siblings: the owner, or a
 // substitute member if this replica is leaving and can't reach the owner.
-func (p *partition) confirmer() replica.Incarnation {
+func (p *partition) reportRecipient() replica.Incarnation {
 	owner := p.Owner(p.number)
 	hasWaited := p.view.Leaving && p.now.Sub(p.confirmProgress.since) >= SubstituteDelay
 	// Keep trying the owner if only reports are left, since nobody else can charge them. A copy
@@ -60,7 +60,7 @@ func (p *partition) confirmer() replica.Incarnation {
 		return owner
 	}
 	if h := p.healthOf(owner); h.callsFailing || h.isSilent() {
-		return p.pick(p.substitutes())
+		return p.pickMember(p.substitutes())
 	}
 	return owner
 }
@@ -74,8 +74,8 @@ func (p *partition) confirmationRequest(to replica.Incarnation) Message {
 		p.confirmProgress.sentSiblings = p.siblingHistory()
 		return m
 	}
-	if p.ledger.Written == p.ledger.Acknowledged { // one report is in flight at a time
-		p.ledger.WriteReport()
+	if p.ledger.LastSealed == p.ledger.Acknowledged { // one report is in flight at a time
+		p.ledger.SealReport()
 	}
 	m.reports = p.ledger.Reports
 	if p.confirmProgress.lacksSiblings {
@@ -158,14 +158,14 @@ func (p *partition) receiveConfirmation(m *Message) {
 		p.retention = p.retention.after(ownerMayLack)
 		return
 	case p.view.Leaving:
-		p.retention = p.retention.after(needsSafety)
+		p.retention = p.retention.after(backupNeeded)
 	}
 	p.retention = p.retention.after(ownerHasAll)
 	if p.retention == released || m.isSafe {
 		if p.freshness == obsolete { // the owner has already told us to drop this copy
 			p.retire()
 		}
-		p.release()
+		p.endRetention()
 	}
 }
 
@@ -208,16 +208,16 @@ func (p *partition) hasUnconfirmedSibling() bool {
 func (p *partition) receiveNotOwner(m *Message) {
 	if isKept := m.isSafe; isKept && !p.isOwner() {
 		p.siblings = p.siblingsNotIn(p.confirmProgress.sentSiblings) // keep those added during the call
-		p.release()
+		p.endRetention()
 	}
 	p.Redirect(p.number, m.owner)
 }
 
 // Unfinished counts the partitions that keep a leaving replica from exiting.
 type Unfinished struct {
-	Needed     int // partitions with buckets that no owner is known to have
-	Unreported int // partitions with only charges left to report
-	Unsafe     int // partitions whose owner has everything, but no standby or snapshot yet
+	Unconfirmed   int // partitions with buckets that no owner is known to have
+	Unreported    int // partitions with only charges left to report
+	WithoutBackup int // partitions whose owner has everything, but no standby or snapshot yet
 
 	HasReceiver bool // another member is reachable and isn't leaving
 	IsReplaced  bool // a later incarnation has the name of this replica, so the members ignore it
@@ -234,11 +234,11 @@ func (t *Table) Unfinished(now clock.Instant) (u Unfinished) {
 	for i := range t.partitions {
 		switch p := &t.partitions[i]; {
 		case !t.view.Leaving, p.hasUnconfirmedBuckets():
-			u.Needed++
+			u.Unconfirmed++
 		case p.ledger.HasUnacknowledged():
 			u.Unreported++
 		case p.needsConfirmation():
-			u.Unsafe++
+			u.WithoutBackup++
 		}
 	}
 	u.Unreported = max(u.Unreported, len(t.heldRefunds)) // an owner's held refunds count as a partition

@@ -14,7 +14,7 @@ import (
 // A new standby gets a whole copy, and then the changes. Once it has the whole copy, the owner
 // tells all other members to drop theirs. These messages wait in an outbox for each member:
 //
-//	owner    ChooseStandby or PutChanges → TakeCopies → the call → CopiesEnded
+//	owner    ChooseStandby or PutChanges → TakeCopies → the call → CopyCallEnded
 //	standby  Receive → receiveCopy → install
 
 // CopyInterval is the time between two copies to a standby. A crash of the owner loses the charges
@@ -27,9 +27,9 @@ const maxOutboxBytes = 2 << 20
 // outbox queues the copies for one replica. They arrive in order, because the next call waits for
 // the end of the last call.
 type outbox struct {
-	copyBatch           // queued for the next call
-	sending   copyBatch // the batch in flight, if any
-	spare     []byte    // the last batch's buffer, reused until the outbox is idle
+	copyBatch             // queued for the next call
+	sending     copyBatch // the batch in flight, if any
+	spareBuffer []byte    // the last batch's buffer, reused until the outbox is idle
 }
 
 // maxSpareBytes is the size of the largest buffer that an outbox reuses. It is enough for a change
@@ -77,22 +77,22 @@ func (t *Table) PutChanges(i int, changes []byte, now clock.Instant) {
 func (p *partition) putCopy(c bucketCopy) {
 	box := p.outboxOf(p.standby.replica)
 	if len(box.batch) > maxOutboxBytes {
-		p.loseStandby()
+		p.resetStandby()
 		return
 	}
 	p.position.seq++
 	c.position, c.lastReports = p.position, p.lastReports
-	p.put(box, copyBuckets, c)
+	p.enqueueMessage(box, copyBuckets, c)
 	if box.since == 0 {
 		box.since = p.now.Add(-CopyInterval) // when the store was last scanned for changes
 	}
 }
 
 func (p *partition) putDrop(to replica.Incarnation) {
-	p.put(p.outboxOf(to), dropCopy, bucketCopy{ancestry: p.ancestry})
+	p.enqueueMessage(p.outboxOf(to), dropCopy, bucketCopy{ancestry: p.ancestry})
 }
 
-func (p *partition) put(box *outbox, kind handoff.Kind, c bucketCopy) {
+func (p *partition) enqueueMessage(box *outbox, kind handoff.Kind, c bucketCopy) {
 	box.batch = p.encoder.appendMessage(box.batch, &Message{Message: handoff.Message{Kind: kind}, partition: p.number, bucketCopy: c}, p.now)
 	box.partitions = append(box.partitions, p.number)
 }
@@ -104,21 +104,21 @@ func (s *shared) outboxOf(to replica.Incarnation) *outbox {
 		s.outboxes[to] = box
 	}
 	if len(box.batch) == 0 {
-		box.batch, box.spare = append(box.spare[:0], NewBatch(to)...), nil
+		box.batch, box.spareBuffer = append(box.spareBuffer[:0], NewBatch(to)...), nil
 	}
 	return box
 }
 
-// Call is a batch of copies for a member.
-type Call struct {
+// CopyCall is a batch of copies for a member.
+type CopyCall struct {
 	To    replica.Incarnation
 	Batch []byte
 	box   *outbox
 }
 
-// TakeCopies returns the calls that should begin now. CopiesEnded must follow for each. isActive is
+// TakeCopies returns the calls that should begin now. CopyCallEnded must follow for each. isActive is
 // false if all outboxes are empty, and no call is in flight.
-func (t *Table) TakeCopies() (calls []Call, isActive bool) {
+func (t *Table) TakeCopies() (calls []CopyCall, isActive bool) {
 	for _, to := range slices.Sorted(maps.Keys(t.outboxes)) {
 		switch box := t.outboxes[to]; {
 		case !slices.Contains(t.view.Members, to):
@@ -128,17 +128,17 @@ func (t *Table) TakeCopies() (calls []Call, isActive bool) {
 		case len(box.batch) > 0:
 			isActive = true
 			box.sending, box.copyBatch = box.copyBatch, copyBatch{}
-			calls = append(calls, Call{to, box.sending.batch, box})
+			calls = append(calls, CopyCall{to, box.sending.batch, box})
 		default:
-			box.spare = nil
+			box.spareBuffer = nil
 		}
 	}
 	return calls, isActive
 }
 
-// CopiesEnded records the end of a call. Pass the call's answers to Receive first. Afterwards the
+// CopyCallEnded records the end of a call. Pass the call's answers to Receive first. Afterwards the
 // Table may reuse c.Batch.
-func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
+func (t *Table) CopyCallEnded(c CopyCall, hasFailed bool, now clock.Instant) {
 	t.now = now
 	t.counts.CopiedBytes += int64(len(c.Batch))
 	ended := (*partition).copyDelivered
@@ -150,7 +150,7 @@ func (t *Table) CopiesEnded(c Call, hasFailed bool, now clock.Instant) {
 		ended(&t.partitions[i], c.To)
 	}
 	if cap(c.Batch) <= maxSpareBytes {
-		c.box.spare = c.Batch
+		c.box.spareBuffer = c.Batch
 	}
 	c.box.sending = copyBatch{}
 }
@@ -195,7 +195,7 @@ func (p *partition) repeatCopy(to replica.Incarnation) {
 	switch {
 	case !p.isOwner(): // the next owner sends its own copies
 	case p.standby.replica == to:
-		p.loseStandby()
+		p.resetStandby()
 	case p.standby.missingSince == 0: // others may drop their copies only once the standby has one
 		p.putDrop(to)
 	}

@@ -28,7 +28,7 @@ func BenchmarkCopies(b *testing.B) {
 		if messages, err := DecodeBatch(calls[0].Batch, owner, standby, 0); err != nil || len(messages) != changed {
 			b.Fatalf("DecodeBatch() = %d messages, %v; want %d messages", len(messages), err, changed)
 		}
-		t.CopiesEnded(calls[0], false, 0)
+		t.CopyCallEnded(calls[0], false, 0)
 	}
 }
 

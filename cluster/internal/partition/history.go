@@ -59,7 +59,7 @@ type history []position
 
 // maxPastTerms is how many earlier terms a history remembers. A copy from a forgotten term is no
 // longer recognized as an ancestor, so it is merged as a sibling.
-const maxTerms = 8
+const maxPastTerms = 8
 
 // contains reports whether the history has all changes up to each of the positions.
 func (h history) contains(positions ...position) bool {
@@ -83,7 +83,7 @@ func (a *ancestry) mergeHistory(other history) {
 			}
 		}
 	}
-	a.past = united[1:min(len(united), 1+maxTerms)]
+	a.past = united[1:min(len(united), 1+maxPastTerms)]
 }
 
 // with adds q to h, keeping the later position of q's term. It modifies h, which must not be shared

@@ -8,7 +8,7 @@ import (
 )
 
 func TestHistoryForgetsTheOldestTerms(t *testing.T) {
-	const last = 3 * maxTerms
+	const last = 3 * maxPastTerms
 	var h history
 	term := func(owner replica.Incarnation) handoff.Version {
 		return handoff.Version{Counter: 1, Incarnation: owner}
@@ -19,10 +19,10 @@ func TestHistoryForgetsTheOldestTerms(t *testing.T) {
 		h = p.history()
 	}
 	for q, want := range map[position]bool{
-		{term: term(last - 1), seq: 4}:            true,
-		{term: term(last - 1), seq: 6}:            false,
-		{term: term(last - maxTerms), seq: 5}:     true,
-		{term: term(last - maxTerms - 1), seq: 5}: false,
+		{term: term(last - 1), seq: 4}:                true,
+		{term: term(last - 1), seq: 6}:                false,
+		{term: term(last - maxPastTerms), seq: 5}:     true,
+		{term: term(last - maxPastTerms - 1), seq: 5}: false,
 	} {
 		if h.contains(q) != want {
 			t.Errorf("%v.contains(%v) = %t, want %t", h, q, !want, want)

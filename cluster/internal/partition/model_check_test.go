@@ -48,7 +48,7 @@ func (s *state) deliverAll(o, i int) {
 	if s.replicas[i].role != other || !rules.reports {
 		return
 	}
-	s.on(i, func(p *partition, _ *modelBuckets) { p.ledger.WriteReport() })
+	s.on(i, func(p *partition, _ *modelBuckets) { p.ledger.SealReport() })
 	if reports := s.replicas[i].load(i).ledger.Reports; len(reports) > 0 {
 		s.deliver(o, i, reports, true)
 	}

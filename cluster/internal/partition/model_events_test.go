@@ -205,7 +205,7 @@ func (s state) report(visit visit, i int) {
 	waiting := r.written > r.confirmed
 	if !waiting && r.fresh != (entryState{}) {
 		t := s
-		t.on(i, func(p *partition, _ *modelBuckets) { p.ledger.WriteReport() })
+		t.on(i, func(p *partition, _ *modelBuckets) { p.ledger.SealReport() })
 		visit(at(i, "writes a report", -1), t)
 	}
 	for o := range replicas {

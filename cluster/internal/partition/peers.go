@@ -37,7 +37,7 @@ func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	for m := range t.departed {
 		v.Departed[m] = true
 	}
-	t.latest.Store(&v)
+	t.latestView.Store(&v)
 	t.view = &v
 	if last != nil && v.SamePlacement(last) {
 		return false

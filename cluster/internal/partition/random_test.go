@@ -252,7 +252,7 @@ func (s *randomScript) leave(m *member) {
 func (s *randomScript) exitLeavers() {
 	isDone := func(m *member) bool {
 		u := m.table.Unfinished(s.now)
-		return m.leaves && u.HasReceiver && u.Needed+u.Unreported+u.Unsafe == 0
+		return m.leaves && u.HasReceiver && u.Unconfirmed+u.Unreported+u.WithoutBackup == 0
 	}
 	for _, m := range s.living() {
 		if !isDone(m) {

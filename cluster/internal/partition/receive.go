@@ -28,7 +28,7 @@ func (t *Table) Receive(answers []byte, m *Message, now clock.Instant) (_ []byte
 		answer.partition, answer.allHadOwners = p.number, t.allHadOwners
 		answers = t.encoder.appendMessage(answers, &answer, now)
 	}
-	return answers, p.isDueAfter(m.Kind), nil
+	return answers, p.needsScanAfter(m.Kind), nil
 }
 
 // receive passes a message to the handler for its kind. If answer.Kind is 0, no answer is sent.
@@ -48,10 +48,10 @@ func (p *partition) receive(m *Message) (answer Message) {
 
 	case copyBuckets:
 		answer.Kind = p.receiveCopy(&m.bucketCopy)
-		p.followSender(m.From, m.position.term)
+		p.updateActingOwner(m.From, m.position.term)
 	case dropCopy:
 		answer.Kind = p.receiveDrop(m.ancestry)
-		p.followSender(m.From, m.position.term)
+		p.updateActingOwner(m.From, m.position.term)
 	case sendAgain:
 		p.repeatCopy(m.From)
 	case noRoom:
@@ -74,7 +74,7 @@ func (p *partition) receive(m *Message) (answer Message) {
 
 // needsScanAfter reports whether receiving a message of the given kind may require sending one at
 // once. It is usually false for copies, which are too frequent to scan all partitions for each.
-func (p *partition) isDueAfter(received handoff.Kind) bool {
+func (p *partition) needsScanAfter(received handoff.Kind) bool {
 	switch received {
 	case copyBuckets, dropCopy, sendAgain, noRoom, otherOwner, sendReports:
 		return len(p.siblings) > 0 || p.view.Leaving

@@ -23,7 +23,7 @@ type heldRefunds struct {
 
 // mustHoldRefund reports whether c is a refund with a receipt whose owner is silent, or recently
 // was.
-func (t *Table) mustHold(c PendingCharge) bool {
+func (t *Table) mustHoldRefund(c PendingCharge) bool {
 	if c.Refund == nil || !c.Refund.HasReceipt {
 		return false
 	}
@@ -61,7 +61,7 @@ func (t *Table) releaseRefunds() {
 // makeRoomFor reports whether the ledgers have room for c. If c is a charge, it drops held refunds
 // as needed to make room.
 func (t *Table) makeRoomFor(c PendingCharge) bool {
-	isFull := func() bool { return t.ledgerSize+len(t.postponed) >= t.MaxLedgerSize }
+	isFull := func() bool { return t.ledgerSize+len(t.postponedCharges) >= t.MaxLedgerSize }
 	if c.Refund != nil {
 		return !isFull()
 	}

@@ -17,7 +17,7 @@ type retentionEvent uint8
 const (
 	ownershipEnded retentionEvent = iota
 	ownerMayLack                  // the owner may lack our charges, as after a change of the view
-	needsSafety                   // this replica is leaving or deleting a snapshot, so the owner needs a backup
+	backupNeeded                  // this replica is leaving or deleting a snapshot, so the owner needs a backup
 	ownerHasAll                   // the owner confirmed all charges, but may have no backup yet
 )
 
@@ -28,7 +28,7 @@ func (r retention) after(e retentionEvent) retention {
 		// before:      released, confirm, safe, both
 		ownershipEnded: {both, both, both, both},
 		ownerMayLack:   {confirm, confirm, both, both},
-		needsSafety:    {safe, both, safe, both},
+		backupNeeded:   {safe, both, safe, both},
 		ownerHasAll:    {released, released, safe, safe},
 	}[e][r]
 }
@@ -37,11 +37,11 @@ func (r retention) awaitsConfirmation() bool {
 	return r == untilConfirmed || r == untilConfirmedAndSafe
 }
 
-func (r retention) awaitsSafety() bool { return r == untilSafe || r == untilConfirmedAndSafe }
+func (r retention) awaitsBackup() bool { return r == untilSafe || r == untilConfirmedAndSafe }
 
 // endRetention records that this replica no longer has to keep its buckets. If they were waiting to
 // be dropped, they remain as an ordinary stale copy.
-func (p *partition) release() {
+func (p *partition) endRetention() {
 	p.retention = released
 	if p.freshness == obsolete {
 		p.freshness = stale

@@ -27,15 +27,15 @@ var ErrRetiredCopy = errors.New("only a former holder had a copy")
 // retire discards the buckets and, if they are complete, keeps them as a retired copy. Call it once
 // an owner and its standby have their charges.
 func (p *partition) retire() {
-	c := p.retiringCopy()
+	c := p.copyToRetire()
 	p.discard()
 	if c != nil {
 		p.keepRetired(*c)
 	}
 }
 
-// retiringCopy returns the buckets as a retired copy, or nil if they aren't a complete copy.
-func (p *partition) retiringCopy() *sibling {
+// copyToRetire returns the buckets as a retired copy, or nil if they aren't a complete copy.
+func (p *partition) copyToRetire() *sibling {
 	if p.isBlank() || p.incomplete {
 		return nil
 	}
@@ -71,9 +71,9 @@ func (p *partition) dropRetired() {
 	}
 }
 
-// offerRetired keeps c if it is the latest retired copy that the running claim has found. c may be
+// updateBestRetired keeps c if it is the latest retired copy that the running claim has found. c may be
 // nil.
-func (p *partition) offerRetired(c *sibling) {
+func (p *partition) updateBestRetired(c *sibling) {
 	if c == nil {
 		return
 	}
@@ -85,9 +85,9 @@ func (p *partition) offerRetired(c *sibling) {
 // LongRunningMember returns a member that isn't leaving, and probably doesn't run the newest
 // release: one that joined at least store.RetiredTTL ago, or else the oldest. It returns 0 if no
 // such member answers.
-func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
+func (t *Table) LongRunningMember(now clock.Instant) replica.Incarnation {
 	t.now = now
-	members := t.currentHealth().receivers
+	members := t.currentHealth().eligibleHolders
 	if len(members) == 0 {
 		return 0
 	}
@@ -104,7 +104,7 @@ func (t *Table) OldMember(now clock.Instant) replica.Incarnation {
 func (t *Table) AppendRetired(batch []byte, i int, now clock.Instant) []byte {
 	t.now = now
 	var c *sibling
-	t.update(&t.partitions[i], func(p *partition) { c = cmp.Or(p.retiringCopy(), p.retiredCopy()) })
+	t.update(&t.partitions[i], func(p *partition) { c = cmp.Or(p.copyToRetire(), p.retiredCopy()) })
 	if c == nil {
 		return batch
 	}

@@ -13,9 +13,9 @@ import (
 
 // CopiesToSave returns the copies of a partition for a snapshot: every copy of which this replica
 // may be the last holder. It doesn't use the Store, so the caller passes the encoded buckets.
-func (t *Table) Save(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
+func (t *Table) CopiesToSave(i int, buckets []byte, now clock.Instant) (saved []*pb.SavedPartition) {
 	p := &t.partitions[i]
-	add := func(a ancestry, last reports.Numbers, buckets []byte, made clock.Instant) {
+	add := func(a ancestry, last reports.LastNumbers, buckets []byte, made clock.Instant) {
 		c := encodeCopy(new(pb.Copy), &bucketCopy{ancestry: a, lastReports: last, buckets: slices.Clone(buckets)})
 		saved = append(saved, &pb.SavedPartition{Partition: uint32(i), Copy: c, Age: int64(now.Sub(made))})
 	}
@@ -64,7 +64,7 @@ func (t *Table) NeedsSnapshot(name string) bool {
 func (t *Table) AskOwners(now clock.Instant) {
 	for i := range t.partitions {
 		if p := &t.partitions[i]; !p.isOwner() {
-			p.retention = p.retention.after(needsSafety)
+			p.retention = p.retention.after(backupNeeded)
 			p.confirmProgress.start(now)
 		}
 	}
@@ -75,7 +75,7 @@ func (t *Table) AskOwners(now clock.Instant) {
 func (t *Table) OwnersHaveSaved() bool {
 	for i := range t.partitions {
 		p := &t.partitions[i]
-		if isUnsavedHere := p.isOwner() && !t.Store.IsSaved(i); isUnsavedHere || p.retention.awaitsSafety() {
+		if isUnsavedHere := p.isOwner() && !t.Store.IsSaved(i); isUnsavedHere || p.retention.awaitsBackup() {
 			return false
 		}
 	}

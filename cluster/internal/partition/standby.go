@@ -59,17 +59,17 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	if now < p.standby.retryAt {
 		return true
 	}
-	defer t.check(p)
+	defer t.assertInvariants(p)
 	to, isPlanned := p.bestStandby()
 	if to != p.standby.replica {
 		// C has joined, and the ring moves hundreds of standbys from B to C. All those whole copies
 		// at once would crowd out requests, and giving up B early would leave the partition without
 		// a backup. So B keeps getting the changes until it is this partition's turn.
-		wouldWait := t.outboxes[to].isCongested(busyOutboxBytes) || t.hasJoinedWithin(to, t.ConnectDelay)
+		wouldWait := t.outboxes[to].isCongested(busyOutboxBytes) || t.hasJoinedWithin(to, t.ConnectMargin)
 		if wouldWait && p.canBeStandby(p.standby.replica) {
 			return true
 		}
-		p.loseStandby()
+		p.resetStandby()
 	}
 	isNew := to != 0 && p.standby.replica == 0
 	// Wait while the new standby's outbox is congested or a call to it is in flight. That call may
@@ -97,7 +97,7 @@ func (t *Table) mayGetStandby() bool {
 // bestStandby returns the replica that should get the copies, or 0.
 func (p *partition) bestStandby() (_ replica.Incarnation, isPlanned bool) {
 	wanted := p.standby.replica // while a partition waits for its transfer, the standby stays
-	isPlanned = p.assigned() == p.Self
+	isPlanned = p.assignedOwner() == p.Self
 	if isPlanned {
 		wanted = p.view.Standby(p.number)
 	}
@@ -105,7 +105,7 @@ func (p *partition) bestStandby() (_ replica.Incarnation, isPlanned bool) {
 		return wanted, isPlanned
 	}
 	isElsewhere := func(m replica.Incarnation) bool { return !p.view.InSameZone(m) }
-	return p.pick(prefer(p.substitutes(), isElsewhere)), false
+	return p.pickMember(prefer(p.substitutes(), isElsewhere)), false
 }
 
 func (p *partition) canBeStandby(m replica.Incarnation) bool {
@@ -116,7 +116,7 @@ func (p *partition) canBeStandby(m replica.Incarnation) bool {
 
 // resetStandby forgets the standby, so that ChooseStandby sends a whole copy later. The partition
 // counts as having no backup since the oldest queued change, which may never have arrived.
-func (p *partition) loseStandby() {
+func (p *partition) resetStandby() {
 	since := p.standby.missingSince
 	if box := p.outboxes[p.standby.replica]; box != nil {
 		since = cmp.Or(since, box.sending.since, box.since)
@@ -130,8 +130,8 @@ func (p *partition) postponeCopies(refuser replica.Incarnation) {
 	if p.standby.replica != refuser {
 		return
 	}
-	p.loseStandby()
-	p.standby.retryAt = p.now.Add(transferDelay)
+	p.resetStandby()
+	p.standby.retryAt = p.now.Add(slowRetryDelay)
 	p.ScheduleCopies()
 }
 
@@ -142,6 +142,6 @@ func (p *partition) replaceFullStandby(full replica.Incarnation) {
 		return
 	}
 	p.refusals.recordRefusal(full, p.now)
-	p.loseStandby()
+	p.resetStandby()
 	p.ScheduleCopies()
 }

@@ -15,7 +15,7 @@ type Ledger struct {
 	Fresh map[store.Digest]*Entry // entries that aren't in a report yet
 	// Reports holds the numbered reports, oldest first. Only the first may be acknowledged already.
 	Reports      []Report
-	Written      uint64 // the number of the last report
+	LastSealed   uint64 // the number of the last report
 	Acknowledged uint64 // the number of the last acknowledged report
 	size         int
 }
@@ -62,15 +62,15 @@ func (l *Ledger) updateEntry(d store.Digest, change func(*Entry)) {
 func (l *Ledger) IsEmpty() bool { return len(l.Fresh) == 0 && len(l.Reports) == 0 }
 
 // HasUnacknowledged reports whether any entry still awaits the owner's acknowledgment.
-func (l *Ledger) HasUnacknowledged() bool { return len(l.Fresh) > 0 || l.Written > l.Acknowledged }
+func (l *Ledger) HasUnacknowledged() bool { return len(l.Fresh) > 0 || l.LastSealed > l.Acknowledged }
 
-// WriteReport moves the fresh entries, if any, into a new numbered report.
-func (l *Ledger) WriteReport() {
+// SealReport moves the fresh entries, if any, into a new numbered report.
+func (l *Ledger) SealReport() {
 	if len(l.Fresh) == 0 {
 		return
 	}
-	l.Written++
-	l.Reports = append(l.Reports, Report{Number: l.Written, Entries: slices.Collect(maps.Values(l.Fresh))})
+	l.LastSealed++
+	l.Reports = append(l.Reports, Report{Number: l.LastSealed, Entries: slices.Collect(maps.Values(l.Fresh))})
 	l.Fresh = nil
 }
 
@@ -88,7 +88,7 @@ func (l *Ledger) Forget(number uint64) {
 }
 
 // Clear drops all entries when this replica becomes the owner. Report numbers are not reset.
-func (l *Ledger) Clear() { *l = Ledger{Written: l.Written, Acknowledged: l.Written} }
+func (l *Ledger) Clear() { *l = Ledger{LastSealed: l.LastSealed, Acknowledged: l.LastSealed} }
 
 func (l *Ledger) dropBefore(number uint64) {
 	for len(l.Reports) > 0 && l.Reports[0].Number < number {

@@ -43,7 +43,7 @@ func TestLedger(t *testing.T) {
 	}
 	for range 2 {
 		l.Add(rule, store.Digest{}, RequestCharge{Tokens: 3}, limit.Time{})
-		l.WriteReport()
+		l.SealReport()
 	}
 	check("two reports", 2, 6)
 	l.Acknowledge(1)
