@@ -26,8 +26,8 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 	if err := n.checkArgs(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
-	s := n.subject(rule, key)
-	r := request{Request: store.Request{Digest: s.digest, Op: store.Take}, resolved: n.resolve(s), askedAt: n.now()}
+	s := n.newRuleAndKey(rule, key)
+	r := request{Request: store.Request{Digest: s.digest, Op: store.Take}, resolvedRule: n.resolve(s), askedAt: n.now()}
 	limit, ok := r.rule.Concurrent()
 	if !ok {
 		return release, d, bucket.ErrNotConcurrencyLimit
@@ -39,7 +39,7 @@ func (n *Node) Acquire(ctx context.Context, rule *bucket.Rule, key string) (rele
 		a = answer{result: decided, path: r.pathIfOff()}
 	case !isBlocked:
 		a, release = n.acquire(ctx, &r, limit)
-		r.resolved = n.resolve(s) // the mode may have changed while we waited for the owner
+		r.resolvedRule = n.resolve(s) // the mode may have changed while we waited for the owner
 	}
 	if a.result == abandoned {
 		return release, d, ctx.Err()
@@ -57,7 +57,7 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 		n.warnIfClosed()
 		return n.acquireByPolicy(r, limit)
 	}
-	a = answer{result: decided, path: n.pathOfSlots(r.Digest)}
+	a = answer{result: decided, path: n.slotDecisionPath(r.Digest)}
 	var isAnswered bool
 	a.verdict.Allowed, a.verdict.Remaining, release, isAnswered = n.slots.Acquire(ctx, r.Digest, limit)
 	switch {
@@ -73,7 +73,7 @@ func (n *Node) acquire(ctx context.Context, r *request, limit int64) (a answer, 
 
 // replicaToAskForSlots returns the owner of a partition. While the owner is unreachable, it prefers
 // the standby, which is the first to learn of a takeover.
-func (n *Node) slotsOwner(partition int) replica.Incarnation {
+func (n *Node) replicaToAskForSlots(partition int) replica.Incarnation {
 	owner := n.ownership.Owner(partition)
 	if n.member(owner).Reachable() {
 		return owner
@@ -84,7 +84,7 @@ func (n *Node) slotsOwner(partition int) replica.Incarnation {
 	return owner
 }
 
-func (n *Node) pathOfSlots(d store.Digest) bucket.Path {
+func (n *Node) slotDecisionPath(d store.Digest) bucket.Path {
 	if n.store.Owns(d.Partition()) {
 		return bucket.PathLocal
 	}
@@ -126,7 +126,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	if err := n.checkArgs(ctx, rule, 1); err != nil {
 		return release, d, err
 	}
-	s := n.subject(rule, key)
+	s := n.newRuleAndKey(rule, key)
 	if n.resolve(s).rule.Mode() != bucket.Enforce {
 		release, d, err := n.Acquire(ctx, rule, key)
 		if err != nil || d.Allowed {
@@ -144,7 +144,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	}
 	waitCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(n.life.before[leaving], func() { cancel(bucket.ErrClosed) })()
+	defer context.AfterFunc(n.life.ctxUntil[leaving], func() { cancel(bucket.ErrClosed) })()
 	remaining, release, err := n.slots.Wait(waitCtx, s.digest, func() int64 {
 		limit := n.concurrencyLimit(s)
 		if limit == 0 { // an operator has changed the limit
@@ -154,7 +154,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 	})
 
 	d = newDecision(n.resolve(s).rule, store.Verdict{Allowed: err == nil, Remaining: remaining})
-	path, outcome := n.pathOfSlots(s.digest), Allowed
+	path, outcome := n.slotDecisionPath(s.digest), Allowed
 	d.Path = path
 	if err != nil {
 		outcome, d.Allowed = Denied, false // even if the rule has just stopped being enforced
@@ -168,7 +168,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 
 // concurrencyLimit returns the current number of slots for a key: 0 if an override blocks the key,
 // and math.MaxInt64 in Shadow and Off modes.
-func (n *Node) concurrencyLimit(s subject) int64 {
+func (n *Node) concurrencyLimit(s ruleAndKey) int64 {
 	r := n.resolve(s)
 	switch {
 	case r.rule.Mode() != bucket.Enforce:

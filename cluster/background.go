@@ -65,7 +65,7 @@ func (n *Node) startLoops() {
 	n.background("sweeping local shares", func() { n.sweep(n.localShares) })
 	n.background("renewing slots", func() { n.slots.Run(n.ctx) })
 	n.background("keeping overrides", func() { n.overrides.Run(n.ctx) })
-	n.background("keeping recent totals", n.keepRecentTotals)
+	n.background("keeping recent totals", n.sampleRecentTotals)
 	if n.snapshots != nil {
 		n.background("saving snapshots", n.saveSnapshots)
 		n.background("maintaining snapshots", func() { n.snapshots.Maintain(n.ctx) })

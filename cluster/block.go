@@ -29,7 +29,7 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 		return bucket.ErrNoMemory
 	}
 	if err == nil && n.InForce(rule, key).Slack() > 0 {
-		n.slack.Block(n.digest(rule, key), d, n.now())
+		n.slack.ObserveBlock(n.digest(rule, key), d, n.now())
 	}
 	return err
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
-// maxWarningPeriod is how long before a certificate expires the warnings begin. For a short-lived
+// maxExpiryWarningPeriod is how long before a certificate expires the warnings begin. For a short-lived
 // certificate they begin when a quarter of its lifetime is left, so that automatic renewal comes
 // first.
-const maxWarningPeriod = 14 * 24 * time.Hour
+const maxExpiryWarningPeriod = 14 * 24 * time.Hour
 
 // watchCertificate warns before the user's certificate expires.
 func (n *Node) watchCertificate() {
 	for n.ctx.Err() == nil {
 		begin, end, err := port.Validity(n.config.TLS)
-		warn := min(end.Sub(begin)/4, maxWarningPeriod)
+		warn := min(end.Sub(begin)/4, maxExpiryWarningPeriod)
 		left := time.Until(end)
 		switch {
 		case err != nil:

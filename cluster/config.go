@@ -199,7 +199,7 @@ func (c Config) withDefaults() Config {
 	if c.Advertise != "" {
 		c.Advertise = c.withPort(c.Advertise)
 	}
-	if c.Cluster == "" && c.isLocal() {
+	if c.Cluster == "" && c.isHostOnly() {
 		c.Cluster = defaultCluster
 	}
 	// Treat empty secrets as nil, since they come from unset environment variables.

@@ -102,8 +102,8 @@ func (c Config) validateExposure(f *fieldErrors) {
 	}
 }
 
-// isLocal reports whether no other host can reach the replica.
-func (c Config) isLocal() bool {
+// isHostOnly reports whether no other host can reach the replica.
+func (c Config) isHostOnly() bool {
 	if c.isStandalone() {
 		return true
 	}

@@ -71,7 +71,7 @@ func ConfigFromEnv() (Config, error) {
 	var wrong fieldErrors
 	c.withDefaults().validateValues(&wrong)
 	for _, w := range wrong {
-		env.fail(variableOf(w.field), w.text)
+		env.fail(envVarForField(w.field), w.text)
 	}
 	if len(env.errs) > 0 {
 		return Config{}, errors.Join(env.errs...)
@@ -79,9 +79,9 @@ func ConfigFromEnv() (Config, error) {
 	return c, nil
 }
 
-// variableOf returns the name of the environment variable for a Config field. An index, as in
+// envVarForField returns the name of the environment variable for a Config field. An index, as in
 // Seeds[1], is ignored.
-func variableOf(field string) string {
+func envVarForField(field string) string {
 	field, _, _ = strings.Cut(field, "[")
 	return "SHOAL" + strings.ToUpper(regexp.MustCompile(`[A-Z]`).ReplaceAllString(field, "_$0"))
 }
@@ -155,16 +155,16 @@ func (e *environment) warnOfUnknown() {
 			continue
 		}
 		advice := "see the documentation of Shoal's cluster.ConfigFromEnv"
-		if near := e.nearest(name); near != "" {
+		if near := e.closestKnownName(name); near != "" {
 			advice = "did you mean " + near + "?"
 		}
 		slog.Warn("ignoring an unknown environment variable; "+advice, "variable", name)
 	}
 }
 
-// nearest returns the known variable that differs least from name, or "" if all differ by more than
+// closestKnownName returns the known variable that differs least from name, or "" if all differ by more than
 // a typo.
-func (e *environment) nearest(name string) (near string) {
+func (e *environment) closestKnownName(name string) (near string) {
 	least := 3 // accept up to two edits, which covers two swapped letters
 	for _, known := range slices.Sorted(maps.Keys(e.known)) {
 		if d := editDistance(strings.ToUpper(name), known); d < least {

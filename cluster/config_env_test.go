@@ -70,7 +70,7 @@ func TestEveryPlainFieldHasAVariable(t *testing.T) {
 		if slices.Contains([]string{"Discover", "TLS", "RulesError", "Log", "Network"}, field.Name) || !field.IsExported() {
 			continue
 		}
-		variable := variableOf(field.Name)
+		variable := envVarForField(field.Name)
 		setEnv(t, variable+"="+samples[field.Type])
 		c, err := ConfigFromEnv()
 		if err != nil {

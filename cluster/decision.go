@@ -57,13 +57,13 @@ func newDecision(rule *bucket.Rule, v store.Verdict) bucket.Decision {
 			d.Reason = bucket.ByPolicy
 		}
 	}
-	completeDecision(&d, rule, int(v.Limit))
+	setLimitAndMode(&d, rule, int(v.Limit))
 	return d
 }
 
 // setLimitAndMode sets d.Limit, and adjusts d for Shadow or Off mode. index refers to the rule's
 // limits followed by its penalties. In Off mode, the whole decision is overwritten.
-func completeDecision(d *bucket.Decision, rule *bucket.Rule, index int) {
+func setLimitAndMode(d *bucket.Decision, rule *bucket.Rule, index int) {
 	limits, mode := opaque.Rule(rule).Limits, rule.Mode()
 	switch mode {
 	case bucket.Shadow:

@@ -12,26 +12,26 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// result is the outcome of asking one or more replicas to decide a request.
-type result uint8
+// askResult is the outcome of asking one or more replicas to decide a request.
+type askResult uint8
 
 const (
-	silent    result = iota // nobody was reached, or nobody answered in time
-	undecided               // a replica answered, but it neither owns the partition nor has a usable copy
+	silent    askResult = iota // nobody was reached, or nobody answered in time
+	undecided                  // a replica answered, but it neither owns the partition nor has a usable copy
 	decided
 	abandoned // the caller's context ended first
 )
 
 // answer is a result with its verdict. Unless the result is decided, the other fields are zero.
 type answer struct {
-	result  result
+	result  askResult
 	verdict store.Verdict
 	path    bucket.Path
 	time    clock.Instant // when the decision was made
 }
 
-// decidedByOthers returns the answer for a verdict of the owner or of a standby.
-func decidedByOthers(v store.Verdict, now clock.Instant) answer {
+// answerFromVerdict returns the answer for a verdict of the owner or of a standby.
+func answerFromVerdict(v store.Verdict, now clock.Instant) answer {
 	if v.Degraded {
 		return answer{decided, v, bucket.PathStandby, now}
 	}
@@ -47,15 +47,15 @@ type forwarder struct {
 	createdAt clock.Instant
 	// id is assigned when the request is first sent. Retries and hedged requests reuse it, so the
 	// owner charges the request once, whoever admits it.
-	id   transport.ID
-	sent int // how many times the request was sent
+	id        transport.ID
+	sendCount int // how many times the request was sent
 
 	// halfway and expiry are the midpoint and the deadline of the current attempt. Its first half
 	// is reserved for the owner, and its second half is for hedged requests.
 	halfway, expiry clock.Instant
 	// pendingOwnerExchange is the request to the owner that was still unanswered when hedging
 	// began, or nil.
-	slowOwner *transport.Exchange
+	pendingOwnerExchange *transport.Exchange
 }
 
 func (n *Node) newForwarder(r store.Request, now clock.Instant) forwarder {
@@ -75,17 +75,17 @@ func (f *forwarder) beginAttempt(timeout time.Duration) {
 // endAttempt stops waiting for a slow owner. Its pending exchange is left to the garbage collector
 // instead of being reused.
 func (f *forwarder) endAttempt() {
-	f.slowOwner = nil
+	f.pendingOwnerExchange = nil
 	f.node.ownership.RecordAlive(f.node.now())
 }
 
-func (f *forwarder) isFirstHalf() bool { return f.node.now() < f.halfway }
+func (f *forwarder) isBeforeHalfway() bool { return f.node.now() < f.halfway }
 
 func (f *forwarder) isExpired() bool { return f.node.now() >= f.expiry }
 
 // untilHalfwayOrExpiry returns the time until the attempt's midpoint or, once that has passed,
 // until its deadline.
-func (f *forwarder) untilNextHalf() time.Duration {
+func (f *forwarder) untilHalfwayOrExpiry() time.Duration {
 	now := f.node.now()
 	if now < f.halfway {
 		return f.halfway.Sub(now)
@@ -116,7 +116,7 @@ func (f *forwarder) ask(ctx context.Context, t target) answer {
 	case t.role == asOwner:
 		// Once half of the timeout has passed, mark the request as hedged. Then a recipient that is
 		// still claiming the partition may decide from its copy.
-		return f.askOwner(ctx, t.id, !f.isFirstHalf())
+		return f.askOwner(ctx, t.id, !f.isBeforeHalfway())
 	}
 	return f.askStandby(ctx, t.id)
 }
@@ -129,8 +129,8 @@ func (f *forwarder) ask(ctx context.Context, t target) answer {
 // the request and nobody else was asked.
 func (f *forwarder) mayBeCharged(a answer) bool {
 	isRefused := a.result != decided || !a.verdict.Allowed
-	isOnlyAnswer := f.sent == 1 && a.path == bucket.PathForwarded
-	return f.request.Op == store.Take && f.request.Tokens > 0 && isRefused && f.sent > 0 && !isOnlyAnswer
+	isOnlyAnswer := f.sendCount == 1 && a.path == bucket.PathForwarded
+	return f.request.Op == store.Take && f.request.Tokens > 0 && isRefused && f.sendCount > 0 && !isOnlyAnswer
 }
 
 // askOwner sends the request to the owner, and waits for half of the remaining time. After that it
@@ -151,13 +151,13 @@ func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, hed
 			return answer{result: abandoned}
 		}
 		f.node.lag.Record(f.node.now().Sub(now) - hedgeDelay)
-		f.slowOwner = ex
+		f.pendingOwnerExchange = ex
 		return answer{result: silent}
 	}
 	defer f.node.exchanges.Put(ex)
 	next := replica.Incarnation(ex.Owner)
-	isStranger := next != 0 && f.node.member(next) == nil
-	if isStranger && !hedged {
+	isUnknownOwner := next != 0 && f.node.member(next) == nil
+	if isUnknownOwner && !hedged {
 		// Ask the former owner to relay the request. It redirected us to a new replica that gossip
 		// hasn't announced here yet, so we have no connection to the new owner.
 		return f.askOwner(ctx, owner, true)
@@ -175,11 +175,11 @@ func (f *forwarder) askStandby(ctx context.Context, standby replica.Incarnation)
 	}
 	defer f.node.exchanges.Put(ex)
 	for ex.IsWaiting() {
-		if !transport.Await(ctx, nil, f.slowOwner, ex) {
+		if !transport.Await(ctx, nil, f.pendingOwnerExchange, ex) {
 			return answer{result: abandoned}
 		}
-		if f.slowOwner.IsDecided() {
-			return f.readAnswer(f.slowOwner)
+		if f.pendingOwnerExchange.IsDecided() {
+			return f.readAnswer(f.pendingOwnerExchange)
 		}
 	}
 	return f.readAnswer(ex)
@@ -187,14 +187,14 @@ func (f *forwarder) askStandby(ctx context.Context, standby replica.Incarnation)
 
 // awaitSlowOwner waits for the owner's overdue answer until the attempt expires.
 func (f *forwarder) awaitSlowOwner(ctx context.Context) answer {
-	ex := f.slowOwner
+	ex := f.pendingOwnerExchange
 	if ex == nil {
 		return answer{result: silent}
 	}
 	if ex.IsWaiting() && !transport.Await(ctx, nil, ex, nil) {
 		return answer{result: abandoned}
 	}
-	f.slowOwner = nil
+	f.pendingOwnerExchange = nil
 	return f.readOwnerAnswer(ex)
 }
 
@@ -216,7 +216,7 @@ func (f *forwarder) askSelf(decide func(*store.Request, clock.Instant, *store.Ve
 	if !f.node.answers.Once(f.id, &r, now, &v, func() bool { return decide(&r, now, &v) }) {
 		return answer{result: undecided}
 	}
-	return decidedByOthers(v, now)
+	return answerFromVerdict(v, now)
 }
 
 // send sends the request to a replica. It returns nil if the replica is unreachable or known to be
@@ -233,7 +233,7 @@ func (f *forwarder) send(to replica.Incarnation, hedged bool) *transport.Exchang
 		return nil
 	}
 	f.id = ex.ID
-	f.sent++
+	f.sendCount++
 	return ex
 }
 
@@ -253,7 +253,7 @@ func (f *forwarder) readAnswer(ex *transport.Exchange) answer {
 	case ex.IsDecided():
 		f.node.denials.Observe(&f.request, &ex.Verdict, f.createdAt, ex.Answered, f.node.timeline.Epoch())
 		f.node.slack.Observe(&f.request, ex.Verdict, f.createdAt, ex.Answered)
-		return decidedByOthers(ex.Verdict, ex.Answered)
+		return answerFromVerdict(ex.Verdict, ex.Answered)
 	case ex.NotOwner:
 		return answer{result: undecided}
 	}

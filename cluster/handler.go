@@ -57,9 +57,9 @@ func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []by
 	n := h.node
 	defer n.logAndRepanic()
 	switch kind {
-	case slots.UsageKind, slots.AnswerKind, slots.CensusKind:
+	case slots.CountsKind, slots.AnswerKind, slots.CensusKind:
 		return n.slots.HandleCall(replica.Incarnation(from), kind, payload, n.now())
-	case overridesKind:
+	case overridesCallKind:
 		return n.mergeOverrides(payload)
 	}
 	return n.ownership.HandleCall(ctx, replica.Incarnation(from), kind, payload)
@@ -143,13 +143,13 @@ func (n *Node) callSlots(to replica.Incarnation, kind uint8, payload []byte) ([]
 
 // silentSince returns when a member went silent, or 0 if it isn't silent. A member whose first
 // connection is still being established isn't silent.
-func (n *Node) silentSince(id replica.Incarnation) clock.Instant { return n.health(id).SilentSince }
+func (n *Node) silentSince(id replica.Incarnation) clock.Instant { return n.peerHealth(id).SilentSince }
 
-func (n *Node) isCutOff(id replica.Incarnation) bool { return n.health(id).IsCutOff }
+func (n *Node) isCutOff(id replica.Incarnation) bool { return n.peerHealth(id).IsCutOff }
 
-// health returns the state of the connection to a member. The result is zero for this replica and
+// peerHealth returns the state of the connection to a member. The result is zero for this replica and
 // for unknown replicas.
-func (n *Node) health(id replica.Incarnation) transport.Health {
+func (n *Node) peerHealth(id replica.Incarnation) transport.Health {
 	m := n.member(id)
 	if m == nil || m.Peer == nil {
 		return transport.Health{}

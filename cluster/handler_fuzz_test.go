@@ -28,9 +28,9 @@ func FuzzCalls(f *testing.F) {
 	}
 	f.Add(sender.overrides.Encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		_, _ = handler{n}.Call(t.Context(), 2, slots.UsageKind, payload)
+		_, _ = handler{n}.Call(t.Context(), 2, slots.CountsKind, payload)
 		receiver := withoutOverrides()
-		_, _ = handler{receiver}.Call(t.Context(), 2, overridesKind, payload)
+		_, _ = handler{receiver}.Call(t.Context(), 2, overridesCallKind, payload)
 		_, _ = n.Peek(t.Context(), receiver.InForce(rule, "alice"), "alice", 1)
 		if n.panics.Load() > 0 {
 			t.Error("the node has panicked")

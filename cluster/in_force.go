@@ -25,12 +25,12 @@ func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	if isNilOrZero(rule) {
 		return rule
 	}
-	return n.resolve(n.subject(rule, key)).rule
+	return n.resolve(n.newRuleAndKey(rule, key)).rule
 }
 
 // ruleAndKey identifies a key under the rule that the caller passed. It holds the key's digest
 // instead of its text.
-type subject struct {
+type ruleAndKey struct {
 	rule   *bucket.Rule
 	digest store.Digest // identifies the key's buckets
 	// overrideKey is the digest by which overrides are looked up. It equals digest, except that a
@@ -39,8 +39,8 @@ type subject struct {
 	exception   *exception.Exception // the key's exception in the rules file, or nil
 }
 
-func (n *Node) subject(rule *bucket.Rule, key string) subject {
-	s := subject{rule: rule, digest: n.digest(rule, key)}
+func (n *Node) newRuleAndKey(rule *bucket.Rule, key string) ruleAndKey {
+	s := ruleAndKey{rule: rule, digest: n.digest(rule, key)}
 	s.overrideKey = s.digest
 	if holder, isSpentKey := spent.ClientKey(key); isSpentKey {
 		key, s.overrideKey = holder, n.digest(rule, holder)
@@ -49,18 +49,18 @@ func (n *Node) subject(rule *bucket.Rule, key string) subject {
 	return s
 }
 
-// account returns the part of a receipt that identifies the buckets and the rule of s.
-func (n *Node) account(s subject) opaque.Account {
+// receiptAccount returns the part of a receipt that identifies the buckets and the rule of s.
+func (n *Node) receiptAccount(s ruleAndKey) opaque.Account {
 	return opaque.Account{Issuer: n, Rule: s.rule, Digest: [2]uint64{s.digest.Hi, s.digest.Lo}, Exception: s.exception}
 }
 
-func subjectOf(a opaque.Account) subject {
+func ruleAndKeyOf(a opaque.Account) ruleAndKey {
 	digest := store.Digest{Hi: a.Digest[0], Lo: a.Digest[1]}
-	return subject{a.Rule.(*bucket.Rule), digest, digest, a.Exception.(*exception.Exception)}
+	return ruleAndKey{a.Rule.(*bucket.Rule), digest, digest, a.Exception.(*exception.Exception)}
 }
 
 // resolvedRule is the rule that applies to one key, after overrides and exceptions.
-type resolved struct {
+type resolvedRule struct {
 	rule         *bucket.Rule
 	blockedUntil int64 // when an override's block ends, in Unix nanoseconds; 0 if not blocked
 	// stricterUntil is the earliest expiry of the overrides that make the rule stricter, in Unix
@@ -69,7 +69,7 @@ type resolved struct {
 	isExempt      bool // the rule is off for this key, but not for keys in general
 }
 
-func (r resolved) pathIfOff() bucket.Path {
+func (r resolvedRule) pathIfOff() bucket.Path {
 	if r.isExempt {
 		return bucket.PathExempt
 	}
@@ -77,7 +77,7 @@ func (r resolved) pathIfOff() bucket.Path {
 }
 
 // blockedFor returns how much longer an override blocks the key, or 0.
-func (n *Node) blockedFor(r resolved) time.Duration {
+func (n *Node) blockedFor(r resolvedRule) time.Duration {
 	if r.blockedUntil == 0 {
 		return 0
 	}
@@ -91,18 +91,18 @@ func (n *Node) capRetryAfter(r *request, wait time.Duration) time.Duration {
 	if r.stricterUntil == 0 {
 		return wait
 	}
-	if isTooCostlyAnyway := r.Tokens > r.subject.rule.Capacity(); isTooCostlyAnyway {
+	if isTooCostlyAnyway := r.Tokens > r.ruleAndKey.rule.Capacity(); isTooCostlyAnyway {
 		return wait
 	}
 	rest := time.Unix(0, r.stricterUntil).Sub(n.clock.Wall())
-	return max(n.blockedFor(r.resolved), min(wait, max(time.Millisecond, rest)))
+	return max(n.blockedFor(r.resolvedRule), min(wait, max(time.Millisecond, rest)))
 }
 
 // resolve applies the current overrides and the exception of s to its rule.
-func (n *Node) resolve(s subject) resolved {
-	all := n.inForce.Load()
+func (n *Node) resolve(s ruleAndKey) resolvedRule {
+	all := n.activeOverrides.Load()
 	if all == nil && s.exception == nil {
-		return resolved{rule: s.rule}
+		return resolvedRule{rule: s.rule}
 	}
 	r := opaque.Remember(opaque.Rule(s.rule).Memo, all, func() *resolver { return newResolver(s.rule, all) })
 	if len(r.byKey[s.overrideKey]) == 0 {
@@ -111,22 +111,22 @@ func (n *Node) resolve(s subject) resolved {
 	if s.overrideKey == (store.Digest{}) && s.exception == nil {
 		return r.defaultResult
 	}
-	return r.resolveVariant(variant{s.overrideKey, s.exception})
+	return r.resolveCached(resolverCacheKey{s.overrideKey, s.exception})
 }
 
-// inForce maps rule names to their active overrides, oldest first. It is immutable.
-type inForce map[string][]*pb.Override
+// overridesByRule maps rule names to their active overrides, oldest first. It is immutable.
+type overridesByRule map[string][]*pb.Override
 
 // overridesChanged publishes a new list of active overrides, and schedules a snapshot.
 func (n *Node) overridesChanged(all []*pb.Override) {
-	next := inForce{}
+	next := overridesByRule{}
 	for _, o := range all {
 		next[string(o.Rule)] = append(next[string(o.Rule)], o)
 	}
 	if len(all) == 0 {
-		n.inForce.Store(nil)
+		n.activeOverrides.Store(nil)
 	} else {
-		n.inForce.Store(&next)
+		n.activeOverrides.Store(&next)
 	}
 	if n.snapshots != nil {
 		n.snapshots.Wake()
@@ -136,25 +136,25 @@ func (n *Node) overridesChanged(all []*pb.Override) {
 // resolver applies one set of overrides to one rule. It is cached in the rule's Memo.
 type resolver struct {
 	// forAllKeys is the rule after the overrides that name no key, without the kill switch.
-	forAllKeys resolved
+	forAllKeys resolvedRule
 	// defaultResult is forAllKeys with the kill switch applied. Keys without an override or an
 	// exception of their own get this result.
-	defaultResult resolved
+	defaultResult resolvedRule
 	byKey         map[store.Digest][]*pb.Override // per-key overrides, lowest precedence first
 	killSwitches  []*pb.Override
 	// cache maps each resolverCacheKey to its resolvedRule.
-	variants sync.Map
+	cache sync.Map
 }
 
 // resolverCacheKey is shared by all keys with the same overrides and exception.
-type variant struct {
+type resolverCacheKey struct {
 	key       store.Digest // zero if the key has no override
 	exception *exception.Exception
 }
 
 // newResolver returns a resolver for rule. all is nil if there are no overrides.
-func newResolver(rule *bucket.Rule, all *inForce) *resolver {
-	r := &resolver{forAllKeys: resolved{rule: rule}, defaultResult: resolved{rule: rule}}
+func newResolver(rule *bucket.Rule, all *overridesByRule) *resolver {
+	r := &resolver{forAllKeys: resolvedRule{rule: rule}, defaultResult: resolvedRule{rule: rule}}
 	if all == nil {
 		return r
 	}
@@ -188,9 +188,9 @@ func (r *resolver) applyKillSwitch(rule *bucket.Rule) *bucket.Rule {
 	return rule
 }
 
-func (r *resolver) resolveVariant(v variant) resolved {
-	if known, ok := r.variants.Load(v); ok {
-		return known.(resolved)
+func (r *resolver) resolveCached(v resolverCacheKey) resolvedRule {
+	if known, ok := r.cache.Load(v); ok {
+		return known.(resolvedRule)
 	}
 	result := r.forAllKeys
 	for _, change := range v.exception.Changes() {
@@ -201,12 +201,12 @@ func (r *resolver) resolveVariant(v variant) resolved {
 	}
 	result.rule = r.applyKillSwitch(result.rule)
 	result.isExempt = result.rule.Mode() == bucket.Off && r.defaultResult.rule.Mode() != bucket.Off
-	r.variants.Store(v, result)
+	r.cache.Store(v, result)
 	return result
 }
 
 // withOverride returns r with o applied. An override that is incompatible with the rule is ignored.
-func (r resolved) withOverride(o *pb.Override) resolved {
+func (r resolvedRule) withOverride(o *pb.Override) resolvedRule {
 	changed, fits := applyChange(r.rule, changeOf(o))
 	if !fits {
 		return r

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	logBurst     = 10          // identical messages allowed in a burst
-	logInterval  = time.Second // time between identical messages after a burst
-	maxKindBytes = 100         // longest message prefix used to group messages
-	maxLogKinds  = 256         // kinds of messages that are limited separately
+	logBurst          = 10          // identical messages allowed in a burst
+	logInterval       = time.Second // time between identical messages after a burst
+	maxLogPrefixBytes = 100         // longest message prefix used to group messages
+	maxLogKinds       = 256         // kinds of messages that are limited separately
 )
 
 // defaultLogger returns a logger that passes warnings and errors to slog.Default.
@@ -105,7 +105,7 @@ func (t throttlingHandler) Handle(ctx context.Context, r slog.Record) (err error
 		}
 	}()
 	text, _, _ := strings.Cut(r.Message, ":")
-	suppressed, ok := t.limiter.take(logKind{r.Level, strings.Clone(text[:min(len(text), maxKindBytes)])}, r.Time)
+	suppressed, ok := t.limiter.take(logKind{r.Level, strings.Clone(text[:min(len(text), maxLogPrefixBytes)])}, r.Time)
 	if !ok {
 		return nil
 	}

@@ -331,7 +331,7 @@ func TestGoroutinesStartDuringClose(t *testing.T) {
 			n.background("test", func() { close(done) })
 			select {
 			case <-done:
-			case <-n.life.before[closed].Done():
+			case <-n.life.ctxUntil[closed].Done():
 				isClosed = true
 			}
 		}

@@ -11,7 +11,7 @@ import (
 // mustPace reports whether an admitted request must wait at the overload gate; see lag.Gate. Rules
 // in Off or Shadow mode never delay a request.
 func (n *Node) mustPace(charges ...bucket.Charge) bool {
-	return !n.gate.IsOpen() && slices.ContainsFunc(charges, n.isEnforced)
+	return !n.overloadGate.IsOpen() && slices.ContainsFunc(charges, n.isEnforced)
 }
 
 func (n *Node) isEnforced(c bucket.Charge) bool {
@@ -22,7 +22,7 @@ func (n *Node) isEnforced(c bucket.Charge) bool {
 // messages between replicas; see lag.Gate. If ctx ends first, the request won't be served, so pace
 // refunds the charges and returns the context's error.
 func (n *Node) pace(ctx context.Context, admitted ...bucket.Decision) error {
-	err := n.gate.Wait(ctx)
+	err := n.overloadGate.Wait(ctx)
 	if err == nil {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (n *Node) pace(ctx context.Context, admitted ...bucket.Decision) error {
 // decideAndPace decides a request and, if the process is starved, delays an admitted request before
 // the caller serves it.
 func (n *Node) decideAndPace(ctx context.Context, rule *bucket.Rule, key string, op store.Request) (bucket.Decision, error) {
-	d, err := n.decide(ctx, rule, key, op, wholeCall)
+	d, err := n.decide(ctx, rule, key, op, singleRequest)
 	if err != nil || !d.Allowed {
 		return d, err
 	}

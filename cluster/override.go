@@ -25,9 +25,9 @@ const MaxOverride = 90 * bucket.Day
 const (
 	maxChangeBytes = 512
 	maxNoteBytes   = 200 // maximum length of Override.Note and Override.By
-	// confirmTimeout is how long to wait for the members to confirm a change. It is also the
+	// overrideConfirmTimeout is how long to wait for the members to confirm a change. It is also the
 	// timeout of each call that exchanges overrides.
-	confirmTimeout = 2 * time.Second
+	overrideConfirmTimeout = 2 * time.Second
 )
 
 // Errors returned by Override and EndOverride.
@@ -131,7 +131,7 @@ func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error)
 	}
 	id := formatID(number)
 	n.config.Log.Info("made an override", "id", id, "rule", o.Rule, "change", change, "block", o.Block, "until", o.Until, "by", o.By, "note", o.Note)
-	return OverrideResult{ID: id, Replicas: n.awaitOverrides(ctx)}, nil
+	return OverrideResult{ID: id, Replicas: n.awaitOverridesConfirmed(ctx)}, nil
 }
 
 // EndOverride ends an override early and permanently. by names the operator. It waits like
@@ -152,7 +152,7 @@ func (n *Node) EndOverride(ctx context.Context, id, by string) (OverrideResult, 
 		return OverrideResult{}, err
 	}
 	n.config.Log.Info("ended an override", "id", id, "by", by)
-	return OverrideResult{ID: id, Replicas: n.awaitOverrides(ctx)}, nil
+	return OverrideResult{ID: id, Replicas: n.awaitOverridesConfirmed(ctx)}, nil
 }
 
 // Overrides returns the overrides in force, and those that have ended in the last week, the oldest
@@ -224,13 +224,13 @@ func placeholderRule(name string) *bucket.Rule {
 // that plan still needs the earlier one.
 func replaces(later, earlier *pb.Override) bool {
 	next, last := changeOf(later), changeOf(earlier)
-	isLeft := func(l bucket.Limit) bool {
+	isMissingFromLater := func(l bucket.Limit) bool {
 		return !slices.ContainsFunc(next.Limits, func(m bucket.Limit) bool {
 			m.Count, m.Burst = l.Count, l.Burst
 			return m == l
 		})
 	}
-	hasSameLimits := len(next.Limits) == len(last.Limits) && !slices.ContainsFunc(last.Limits, isLeft)
+	hasSameLimits := len(next.Limits) == len(last.Limits) && !slices.ContainsFunc(last.Limits, isMissingFromLater)
 	return hasSameLimits && (later.Block || !earlier.Block) && (next.HasMode || !last.HasMode)
 }
 
@@ -247,28 +247,28 @@ func encodeDigest(d store.Digest) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, d.Hi), d.Lo)
 }
 
-// awaitOverrides waits until all members have the overrides of this replica, and returns how many
+// awaitOverridesConfirmed waits until all members have the overrides of this replica, and returns how many
 // replicas have them.
-func (n *Node) awaitOverrides(ctx context.Context) (replicas int) {
-	ctx, cancel := n.lag.WithTimeout(ctx, confirmTimeout)
+func (n *Node) awaitOverridesConfirmed(ctx context.Context) (replicas int) {
+	ctx, cancel := n.lag.WithTimeout(ctx, overrideConfirmTimeout)
 	defer cancel()
 	for version := n.overrides.Version(); ; {
 		others := n.otherMembers()
-		confirmed := n.overrides.Confirmed(others, version)
+		confirmed := n.overrides.CountConfirmed(others, version)
 		if confirmed == len(others) || n.life.phase().hasStopped() || !idle.Sleep(ctx, readyPollInterval) {
 			return confirmed + 1
 		}
 	}
 }
 
-// overridesKind identifies the calls that exchange overrides.
-const overridesKind = uint8(pb.CallKind_CALL_OVERRIDES)
+// overridesCallKind identifies the calls that exchange overrides.
+const overridesCallKind = uint8(pb.CallKind_CALL_OVERRIDES)
 
 func (n *Node) newOverrides() *overrides.Table {
 	return overrides.New(overrides.Config{
 		Members: n.otherMembers,
 		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
-			return n.call(ctx, to, overridesKind, payload, confirmTimeout)
+			return n.call(ctx, to, overridesCallKind, payload, overrideConfirmTimeout)
 		},
 		Changed: n.overridesChanged, Wall: n.clock.Wall, Go: n.background, Log: n.config.Log,
 	})

@@ -45,9 +45,9 @@ func (p phase) hasStopped() bool { return p >= failed }
 // lifecycle tracks a node's phase and counts its goroutines. It is safe for concurrent use.
 type lifecycle struct {
 	current atomic.Int32 // the current phase; written under mu
-	// before[p] is canceled when the node reaches or skips phase p.
-	before [closed + 1]context.Context
-	cancel [closed + 1]context.CancelCauseFunc
+	// ctxUntil[p] is canceled when the node reaches or skips phase p.
+	ctxUntil [closed + 1]context.Context
+	cancel   [closed + 1]context.CancelCauseFunc
 
 	mu         sync.Mutex
 	goroutines int
@@ -56,8 +56,8 @@ type lifecycle struct {
 // newLifecycle returns a lifecycle in the searching phase, whose contexts derive from ctx.
 func newLifecycle(ctx context.Context) *lifecycle {
 	l := new(lifecycle)
-	for p := range l.before {
-		l.before[p], l.cancel[p] = context.WithCancelCause(ctx)
+	for p := range l.ctxUntil {
+		l.ctxUntil[p], l.cancel[p] = context.WithCancelCause(ctx)
 	}
 	l.cancel[searching](nil)
 	return l

@@ -76,7 +76,7 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 	case p >= leaving:
 		running.Go(func() { _ = n.Close() })
 	}
-	<-n.life.before[p].Done()
+	<-n.life.ctxUntil[p].Done()
 	if want := p == ready || p == failed; n.Ready() != want {
 		t.Errorf("Ready() = %t, want %t", !want, want)
 	}
@@ -188,7 +188,7 @@ func TestPanicOutsideOfThePhaseReady(t *testing.T) {
 		l := newLifecycle(t.Context())
 		l.advance(p)
 		l.fail(errPanic)
-		if cause := context.Cause(l.before[failed]); l.phase() != closed || cause != errPanic {
+		if cause := context.Cause(l.ctxUntil[failed]); l.phase() != closed || cause != errPanic {
 			t.Errorf("after a panic while %s, the phase is %s, with the cause %v", phaseNames[p], phaseNames[l.phase()], cause)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// minStablePeriod is how long the view must be unchanged before the replica is ready.
-const minStablePeriod = 500 * time.Millisecond
+// minStableViewPeriod is how long the view must be unchanged before the replica is ready.
+const minStableViewPeriod = 500 * time.Millisecond
 
 // Ready reports whether the replica should receive traffic. A replica becomes ready when it has
 // joined the cluster and received its share of the counts, or has found no other replica for 3 s.
@@ -43,7 +43,7 @@ func (n *Node) isReplaced(roster *membership.Roster) bool {
 // hasJoined reports whether the other replicas accept and can reach this replica, its DigestKey
 // matches theirs, and the view is stable.
 func (n *Node) hasJoined(roster *membership.Roster) bool {
-	isStable := n.now().Sub(clock.Instant(n.placementChangedAt.Load())) >= minStablePeriod
+	isStable := n.now().Sub(clock.Instant(n.placementChangedAt.Load())) >= minStableViewPeriod
 	return n.members.HasClusterKey() && isStable && roster.HasDialedAll() && !n.members.OneWay() && !n.members.IsRejected()
 }
 
@@ -59,7 +59,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		if n.life.phase() >= leaving {
 			return bucket.ErrClosed
 		}
-		if !idle.WaitAtMost(ctx, n.life.before[leaving].Done(), readyPollInterval) {
+		if !idle.WaitAtMost(ctx, n.life.ctxUntil[leaving].Done(), readyPollInterval) {
 			return ctx.Err()
 		}
 	}

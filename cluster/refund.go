@@ -50,7 +50,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 		// Queue the refund for a report. The request was admitted without the owner, which may not
 		// know of the charge yet. A direct refund could overtake the charge, and be lost in a full
 		// bucket.
-		return s.decision(f.recordRefund(s.chargeID())), nil
+		return s.decision(f.queueRefund(s.chargeID())), nil
 	case s.original.Report != nil:
 		return s.decision(f.refundSlack(ctx, s.original.Report.(*slack.Report))), nil
 	}
@@ -73,19 +73,19 @@ func (f *forwarder) sendRefund(ctx context.Context) store.Verdict {
 	if ctx.Err() != nil {
 		// The caller is gone, so use a report. In an overload thousands of clients hang up, and
 		// batching their refunds is cheaper. A report is applied only once, so no ID is needed.
-		return f.recordRefund(transport.ID{})
+		return f.queueRefund(transport.ID{})
 	}
 	a := f.attemptChange(ctx)
 	if a.result != decided {
-		return f.recordRefund(transport.ID{})
+		return f.queueRefund(transport.ID{})
 	}
 	refunded := -a.verdict.Charged
 	f.node.ignoredRefunds.Add(f.tokensToRefund() - refunded)
 	return a.verdict
 }
 
-// recordRefund queues the refund for a report. charge is the ID of the original charge, or zero.
-func (f *forwarder) recordRefund(charge transport.ID) store.Verdict {
+// queueRefund queues the refund for a report. charge is the ID of the original charge, or zero.
+func (f *forwarder) queueRefund(charge transport.ID) store.Verdict {
 	now := f.node.now()
 	f.node.ownership.RecordRefund(new(f.requestAt(now)), charge, f.id, now)
 	return store.Verdict{Allowed: true, Degraded: true}
@@ -110,9 +110,9 @@ func (f forwarder) refundSlack(ctx context.Context, report *slack.Report) store.
 		dateCharge(outcome)
 		return f.sendRefund(ctx)
 	}
-	n.slack.After(report, func(outcome slack.Outcome) {
+	n.slack.OnConfirm(report, func(outcome slack.Outcome) {
 		dateCharge(outcome)
-		f.recordRefund(transport.ID{})
+		f.queueRefund(transport.ID{})
 	})
 	return store.Verdict{Allowed: true, Degraded: true}
 }

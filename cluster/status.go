@@ -196,7 +196,7 @@ func (n *Node) ownershipStatus() OwnershipStatus {
 }
 
 func (n *Node) trafficStatus() TrafficStatus {
-	port, t := n.members.PortCounts(), n.meter.Traffic()
+	port, t := n.members.PortCounts(), n.trafficMeter.Traffic()
 	s := TrafficStatus{
 		Frames:    Histogram{Counts: t.Frames[:], Sum: t.Requests},
 		QueueFull: t.Full, StreamsLost: t.Lost, Silences: t.Silent,

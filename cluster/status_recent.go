@@ -86,8 +86,8 @@ func (r *recentTotals) add(now RecentStatus) {
 	r.totals[0] = now
 }
 
-// increase returns by how much the totals have grown in the periods of RecentStatus.
-func (r *recentTotals) increase(now RecentStatus) RecentStatus {
+// recentIncrease returns by how much the totals have grown in the periods of RecentStatus.
+func (r *recentTotals) recentIncrease(now RecentStatus) RecentStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.totals[recentMinutes]
@@ -100,7 +100,7 @@ func (r *recentTotals) increase(now RecentStatus) RecentStatus {
 }
 
 func (n *Node) recentStatus() RecentStatus {
-	s, now := n.recent.increase(n.totals()), n.now()
+	s, now := n.recent.recentIncrease(n.totals()), n.now()
 	s.DegradedEpisode, s.OffEpisode = n.recent.degraded.at(now), n.recent.off.at(now)
 	return s
 }
@@ -117,7 +117,7 @@ func (n *Node) totals() (t RecentStatus) {
 		}
 	}
 	o := n.ownership.Metrics()
-	t.Losses, t.QueueFull = o.Lost+o.Unreadable, n.meter.Traffic().Full
+	t.Losses, t.QueueFull = o.Lost+o.Unreadable, n.trafficMeter.Traffic().Full
 	if n.snapshots != nil {
 		s := n.snapshots.Metrics()
 		t.SnapshotErrors = s.Errors
@@ -126,14 +126,14 @@ func (n *Node) totals() (t RecentStatus) {
 	return t
 }
 
-// keepRecentTotals samples the totals once a minute. A node without peers and snapshots has no
+// sampleRecentTotals samples the totals once a minute. A node without peers and snapshots has no
 // degraded decisions or losses, so it samples only while requests arrive for a rule that is off.
-func (n *Node) keepRecentTotals() {
+func (n *Node) sampleRecentTotals() {
 	isSelfContained := n.config.isStandalone() && n.snapshots == nil
 	for idle.Sleep(n.ctx, time.Minute) {
 		now := n.totals()
 		n.recent.add(now)
-		if isSelfContained && n.recent.increase(now).Off == 0 {
+		if isSelfContained && n.recent.recentIncrease(now).Off == 0 {
 			idle.Wait(n.ctx, n.recent.wake)
 		}
 	}

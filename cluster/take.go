@@ -49,18 +49,18 @@ func (n *Node) Peek(ctx context.Context, rule *bucket.Rule, key string, tokens i
 // request is the state of a local caller's request while it is being decided.
 type request struct {
 	store.Request
-	resolved // the rule in force
-	subject  subject
-	account  opaque.Account // identifies the buckets in the receipt
-	askedAt  clock.Instant
-	report   *slack.Report // the report that carries the charge, if admitted by slack
-	id       transport.ID  // the ID sent to other replicas, or zero if none was asked
+	resolvedRule // the rule in force
+	ruleAndKey   ruleAndKey
+	account      opaque.Account // identifies the buckets in the receipt
+	askedAt      clock.Instant
+	report       *slack.Report // the report that carries the charge, if admitted by slack
+	id           transport.ID  // the ID sent to other replicas, or zero if none was asked
 }
 
 // newRequest resolves the rule for key, and builds a request from op with Rule and Digest set.
 func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) request {
-	s := n.subject(rule, key)
-	r := request{Request: op, resolved: n.resolve(s), subject: s, account: n.account(s), askedAt: n.now()}
+	s := n.newRuleAndKey(rule, key)
+	r := request{Request: op, resolvedRule: n.resolve(s), ruleAndKey: s, account: n.receiptAccount(s), askedAt: n.now()}
 	r.Rule, r.Digest = opaque.Rule(r.rule).Compiled, s.digest
 	if r.rule.Mode() != bucket.Enforce || r.rule.IsLowPriority() {
 		// Don't reserve future tokens: an unenforced rule never waits, and a low-priority request
@@ -70,18 +70,18 @@ func (n *Node) newRequest(rule *bucket.Rule, key string, op store.Request) reque
 	return r
 }
 
-// scope says whether a request stands alone, or is one of several in a TakeAll.
-type scope uint8
+// requestScope says whether a request stands alone, or is one of several in a TakeAll.
+type requestScope uint8
 
 const (
-	wholeCall scope = iota
+	singleRequest requestScope = iota
 	// partOfGroup skips the wait for identical pending requests, which TakeAll does once for all
 	// its charges.
 	partOfGroup
 )
 
 // route tries each way to decide a request, cheapest first, and returns the first answer.
-func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, error) {
+func (n *Node) route(ctx context.Context, r *request, scope requestScope) (answer, error) {
 	if r.rule.Mode() == bucket.Off {
 		return answer{result: decided, path: r.pathIfOff(), time: r.askedAt}, nil
 	}
@@ -97,9 +97,9 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 	if a, ok := n.admitBySlack(r); ok {
 		return a, nil
 	}
-	if scope == wholeCall && r.rule.Mode() == bucket.Enforce {
+	if scope == singleRequest && r.rule.Mode() == bucket.Enforce {
 		// If a denied key is flooded, first wait for the answers to identical pending requests.
-		defer n.denials.Leave(n.denials.Join(ctx, &r.Request, r.askedAt, n.now))
+		defer n.denials.LeaveProbe(n.denials.JoinProbe(ctx, &r.Request, r.askedAt, n.now))
 		if a, ok := n.repeatDenial(r); ok {
 			return a, nil
 		}
@@ -124,7 +124,7 @@ func (n *Node) route(ctx context.Context, r *request, scope scope) (answer, erro
 
 // denyByOverride denies the request if an operator has blocked its key.
 func (n *Node) denyByOverride(r *request) (a answer, ok bool) {
-	rest := n.blockedFor(r.resolved)
+	rest := n.blockedFor(r.resolvedRule)
 	if rest == 0 {
 		return a, false
 	}
@@ -165,7 +165,7 @@ func (n *Node) repeatDenial(r *request) (a answer, ok bool) {
 }
 
 // decide validates a Take or a Peek, routes it, and records the decision in the metrics.
-func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op store.Request, scope scope) (d bucket.Decision, err error) {
+func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op store.Request, scope requestScope) (d bucket.Decision, err error) {
 	if err := n.checkRateArgs(ctx, rule, op.Tokens); err != nil {
 		return d, err
 	}
@@ -178,7 +178,7 @@ func (n *Node) decide(ctx context.Context, rule *bucket.Rule, key string, op sto
 	d = n.decisionFor(&r, a)
 	asksAgain := op.MaxWait > 0 && !d.Allowed && checkWait(ctx, d.RetryAfter) == nil
 	if !asksAgain { // count only the last attempt of a Wait
-		n.recordDecision(&r, r.subject, key, a, &d)
+		n.recordDecision(&r, r.ruleAndKey, key, a, &d)
 	}
 	return d, nil
 }

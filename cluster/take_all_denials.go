@@ -47,7 +47,7 @@ func (g chargeGroup) joinProbe(ctx context.Context, denied []deniedCharge) *deni
 	last := slices.MaxFunc(denied, func(a, b deniedCharge) int {
 		return cmp.Compare(cache.LastDenied(a.Digest), cache.LastDenied(b.Digest))
 	})
-	return cache.Join(ctx, &last.Request, last.askedAt, g.node.now)
+	return cache.JoinProbe(ctx, &last.Request, last.askedAt, g.node.now)
 }
 
 // repeatDenials denies the charges that have a cached denial or are blocked by an override, and
@@ -64,7 +64,7 @@ func (g chargeGroup) repeatDenials(denied []deniedCharge) (repeated, unconfirmed
 		case ok:
 			d := &g.decisions[c.index]
 			*d = n.decisionFor(&c.request, a)
-			n.recordDecision(&c.request, c.subject, g.charges[c.index].Key, a, d)
+			n.recordDecision(&c.request, c.ruleAndKey, g.charges[c.index].Key, a, d)
 			repeated = append(repeated, c.index)
 		case n.denials.LookupStale(&c.Request, c.askedAt, new(store.Verdict)):
 			unconfirmed = append(unconfirmed, c.index)
@@ -73,9 +73,9 @@ func (g chargeGroup) repeatDenials(denied []deniedCharge) (repeated, unconfirmed
 	return repeated, unconfirmed
 }
 
-// skippable returns the indexes that an already denied request needn't peek at: those where the
+// skippablePeeks returns the indexes that an already denied request needn't peek at: those where the
 // peek would cost a message, and no penalty counts its result.
-func (g chargeGroup) skippable(indexes []int) []int {
+func (g chargeGroup) skippablePeeks(indexes []int) []int {
 	return slices.DeleteFunc(slices.Clone(indexes), func(i int) bool {
 		c := g.charges[i]
 		isLocal := g.node.store.Owns(g.node.digest(c.Rule, c.Key).Partition())

@@ -42,7 +42,7 @@ func (n *Node) TopKeys() (all []TopKeys) {
 }
 
 // recordTopKey adds used tokens or denials to a key's count in the top keys.
-func (n *Node) recordTopKey(s subject, key string, kind stats.Kind, count int64) {
+func (n *Node) recordTopKey(s ruleAndKey, key string, kind stats.Kind, count int64) {
 	if isSpentKey := s.overrideKey != s.digest; n.topKeys.Size > 0 && !isSpentKey {
 		n.topKeys.Add(s.rule.Name(), kind, s.digest, stats.TopKey[*bucket.Rule]{Rule: s.rule, Key: key, Count: count}, n.now())
 	}

@@ -25,7 +25,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	if n.lacksSnapshots() {
 		return bucket.Usage{}, bucket.ErrNotRestored
 	}
-	s := n.subject(rule, key)
+	s := n.newRuleAndKey(rule, key)
 	r := n.resolve(s)
 	data := opaque.Rule(r.rule)
 
@@ -33,7 +33,7 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	usages, errs := make([]store.Usage, len(data.Limits)), make([]error, len(data.Limits))
 	var requests sync.WaitGroup
 	for i := range data.Limits {
-		requests.Go(func() { usages[i], errs[i] = n.inspect(ctx, r.rule, s.digest, i) })
+		requests.Go(func() { usages[i], errs[i] = n.fetchLimitUsage(ctx, r.rule, s.digest, i) })
 	}
 	requests.Wait()
 	if err := cmp.Or(errs...); err != nil {
@@ -59,11 +59,11 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	return usage, nil
 }
 
-// inspect returns the usage of a key under one limit or penalty of the rule. The request is routed
+// fetchLimitUsage returns the usage of a key under one limit or penalty of the rule. The request is routed
 // like a Peek, but without cached denials and without the failure policy.
-func (n *Node) inspect(ctx context.Context, rule *bucket.Rule, digest store.Digest, part int) (u store.Usage, err error) {
+func (n *Node) fetchLimitUsage(ctx context.Context, rule *bucket.Rule, digest store.Digest, limitIndex int) (u store.Usage, err error) {
 	defer n.recoverAsError(&err)
-	r, now := store.InspectRequest(opaque.Rule(rule).Compiled, digest, part), n.now()
+	r, now := store.InspectRequest(opaque.Rule(rule).Compiled, digest, limitIndex), n.now()
 	var v store.Verdict
 	if n.decideIfOwner(&r, now, &v) {
 		return v.Usage(), nil

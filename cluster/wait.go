@@ -44,13 +44,13 @@ func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens i
 	if err := n.checkRateArgs(ctx, rule, tokens); err != nil {
 		return bucket.Decision{}, err
 	}
-	s := n.subject(rule, key)
+	s := n.newRuleAndKey(rule, key)
 	for {
-		version := n.versionOf(s) // read first, to detect a change during the request
+		version := n.ruleVersionOf(s) // read first, to detect a change during the request
 		if version.mode == bucket.Enforce && n.life.phase() >= leaving {
 			return bucket.Decision{}, bucket.ErrClosed
 		}
-		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: waitBudget(ctx)}, wholeCall)
+		d, err := n.decide(ctx, rule, key, store.Request{Op: store.Take, Tokens: tokens, MaxWait: waitBudget(ctx)}, singleRequest)
 		if err != nil {
 			return d, err
 		}
@@ -99,7 +99,7 @@ func (n *Node) waitToAskAgain(ctx context.Context, retryAfter time.Duration) err
 
 // waitForTurn sleeps until the caller's turn, the time for which its tokens are reserved. It
 // returns false if the rule changes earlier, or if the key is blocked by then.
-func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
+func (n *Node) waitForTurn(ctx context.Context, s ruleAndKey, version ruleVersion, delay time.Duration) (isTurn bool, err error) {
 	if delay == 0 {
 		return true, nil
 	}
@@ -107,25 +107,25 @@ func (n *Node) waitForTurn(ctx context.Context, s subject, version ruleVersion, 
 		return false, err
 	}
 	for turn := time.Now().Add(delay); time.Now().Before(turn); {
-		if n.versionOf(s) != version {
+		if n.ruleVersionOf(s) != version {
 			return false, nil
 		}
 		if err := n.sleep(ctx, min(time.Until(turn), pollInterval)); err != nil {
 			return false, err
 		}
 	}
-	blocked, err := n.isBlocked(ctx, s)
+	blocked, err := n.askIfBlocked(ctx, s)
 	return err == nil && !blocked, err
 }
 
-// isBlocked reports whether the key is blocked. It returns false if no override blocks the key and
+// askIfBlocked reports whether the key is blocked. It returns false if no override blocks the key and
 // neither owner nor standby answers.
-func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err error) {
+func (n *Node) askIfBlocked(ctx context.Context, s ruleAndKey) (blocked bool, err error) {
 	r := n.resolve(s)
 	if n.blockedFor(r) > 0 {
 		return true, nil
 	}
-	u, err := n.inspect(ctx, r.rule, s.digest, 0)
+	u, err := n.fetchLimitUsage(ctx, r.rule, s.digest, 0)
 	if errors.Is(err, bucket.ErrNoOwner) {
 		return false, nil
 	}
@@ -134,8 +134,8 @@ func (n *Node) isBlocked(ctx context.Context, s subject) (blocked bool, err erro
 
 // cancelTurn refunds the tokens reserved for a waiting caller. If that fails, they go unused, which
 // is safe.
-func (n *Node) cancelTurn(ctx context.Context, s subject, version ruleVersion, receipt bucket.Receipt) {
-	if n.versionOf(s).limits != version.limits {
+func (n *Node) cancelTurn(ctx context.Context, s ruleAndKey, version ruleVersion, receipt bucket.Receipt) {
+	if n.ruleVersionOf(s).limits != version.limits {
 		// The limits changed, so the turn's time no longer identifies its position in the queue.
 		// Date the receipt now, so that only limits without a queue refund it.
 		opaque.Receipt(&receipt).Time = n.now()
@@ -153,7 +153,7 @@ func (n *Node) sleep(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-n.life.before[leaving].Done():
+	case <-n.life.ctxUntil[leaving].Done():
 		return bucket.ErrClosed
 	}
 }
@@ -165,7 +165,7 @@ type ruleVersion struct {
 	limits string
 }
 
-func (n *Node) versionOf(s subject) ruleVersion {
+func (n *Node) ruleVersionOf(s ruleAndKey) ruleVersion {
 	rule := n.resolve(s).rule
 	return ruleVersion{rule.Mode(), opaque.Rule(rule).Compiled.Encoded}
 }

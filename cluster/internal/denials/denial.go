@@ -42,7 +42,7 @@ func (d *denial) matches(r *store.Request) bool {
 
 // canAnswer reports whether d may answer r, which arrived at now, without asking the owner.
 func (d *denial) canAnswer(r *store.Request, now clock.Instant) bool {
-	lasts := max(0, now.Sub(d.asked)) < min(d.verdict.RetryAfter-r.MaxWait, maxAge)
+	lasts := max(0, now.Sub(d.asked)) < min(d.verdict.RetryAfter-r.MaxWait, maxRepeatPeriod)
 	return d.validity == fresh && d.matches(r) && lasts
 }
 

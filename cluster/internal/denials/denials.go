@@ -23,7 +23,7 @@ import (
 const (
 	// maxRepeatPeriod is how long a denial may be repeated without asking the owner. So a refund or
 	// a reset by another replica takes effect here within this time.
-	maxAge = 500 * time.Millisecond
+	maxRepeatPeriod = 500 * time.Millisecond
 	// The cache is set-associative: the digest of a key selects its set. A full set evicts the key
 	// with the oldest denial.
 	setCount, setSize = 512, 8
@@ -50,8 +50,8 @@ type entry struct {
 	probe         *Probe // the probe in flight, or nil
 }
 
-// lock locks the set of a key. It returns the set, and the key's entry or nil.
-func (c *Cache) lock(key store.Digest) (*set, *entry) {
+// lockAndFind locks the set of a key. It returns the set, and the key's entry or nil.
+func (c *Cache) lockAndFind(key store.Digest) (*set, *entry) {
 	s := &c.sets[key.Lo%setCount]
 	s.mu.Lock()
 	for _, e := range s.entries {
@@ -76,7 +76,7 @@ func (s *set) add(key store.Digest) *entry {
 
 // lastDenial returns the cached denial of a key, or an invalid denial if there is none.
 func (c *Cache) lastDenial(key store.Digest) denial {
-	s, e := c.lock(key)
+	s, e := c.lockAndFind(key)
 	defer s.mu.Unlock()
 	if e == nil {
 		return denial{validity: invalid}
@@ -122,7 +122,7 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 	if !isTakeOrPeek(r) || v.Degraded {
 		return
 	}
-	s, e := c.lock(r.Digest)
+	s, e := c.lockAndFind(r.Digest)
 	defer s.mu.Unlock()
 	if v.Allowed {
 		if e != nil && e.isInvalidatedBy(r, v, asked) {
@@ -151,7 +151,7 @@ func (c *Cache) Observe(r *store.Request, v *store.Verdict, asked, answered cloc
 // ObserveChange marks the key's denial as invalid or stale after a Settle, Block or Reset by this
 // replica. now is when the answer arrived.
 func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
-	s, e := c.lock(r.Digest)
+	s, e := c.lockAndFind(r.Digest)
 	defer s.mu.Unlock()
 	s.changedAt = max(s.changedAt, now)
 	switch {

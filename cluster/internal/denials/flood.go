@@ -37,7 +37,7 @@ type Probe struct {
 // the request to the key's Probe, if it needs one. If the probe is full, it waits until the probe
 // or ctx ends. The caller then tries Lookup with the time arrived, asks the owner on a miss, and
 // finally passes the result, which may be nil, to LeaveProbe.
-func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instant, now func() clock.Instant) *Probe {
+func (c *Cache) JoinProbe(ctx context.Context, r *store.Request, arrived clock.Instant, now func() clock.Instant) *Probe {
 	for range maxProbeWaits {
 		p, done := c.tryJoin(r, arrived, now())
 		if done == nil {
@@ -55,7 +55,7 @@ func (c *Cache) Join(ctx context.Context, r *store.Request, arrived clock.Instan
 // tryJoin adds the request to its key's probe and returns the probe. If the probe is full, it
 // returns a channel that is closed when the probe ends. Both results are nil if no probe is needed.
 func (c *Cache) tryJoin(r *store.Request, arrived, now clock.Instant) (*Probe, <-chan struct{}) {
-	s, e := c.lock(r.Digest)
+	s, e := c.lockAndFind(r.Digest)
 	defer s.mu.Unlock()
 	if e == nil || !e.needsProbe(r, arrived) {
 		return nil, nil
@@ -98,11 +98,11 @@ func (d *denial) refilledRequests(now clock.Instant) float64 {
 
 // LeaveProbe removes a request from the probe returned by JoinProbe, which may be nil. The last
 // request to leave wakes the waiters.
-func (c *Cache) Leave(p *Probe) {
+func (c *Cache) LeaveProbe(p *Probe) {
 	if p == nil {
 		return
 	}
-	s, e := c.lock(p.key)
+	s, e := c.lockAndFind(p.key)
 	defer s.mu.Unlock()
 	p.size--
 	if p.size > 0 {

@@ -33,7 +33,7 @@ func (t *Table) Wake() { t.wake.Send() }
 // sets no timer while no override is in force.
 func (t *Table) Run(ctx context.Context) {
 	for ctx.Err() == nil {
-		for _, id := range t.beginCalls(t.config.Members()) {
+		for _, id := range t.markCallsInFlight(t.config.Members()) {
 			t.config.Go("sending overrides", func() { t.exchange(ctx, id) })
 		}
 		if pause, ok := t.untilNextExpiry(); ok {
@@ -57,9 +57,9 @@ func (t *Table) untilNextExpiry() (pause time.Duration, ok bool) {
 	return pause, ok
 }
 
-// beginCalls returns the members that are out of date and have no call in flight, and marks them as
+// markCallsInFlight returns the members that are out of date and have no call in flight, and marks them as
 // being called. Each member gets a separate call, so a silent member delays no other.
-func (t *Table) beginCalls(members []replica.Incarnation) (due []replica.Incarnation) {
+func (t *Table) markCallsInFlight(members []replica.Incarnation) (due []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.members, func(id replica.Incarnation, m *member) bool { return !m.isCalling && !slices.Contains(members, id) })
@@ -104,8 +104,8 @@ func (t *Table) Version() uint64 {
 	return t.version
 }
 
-// Confirmed returns how many of the members have confirmed a version of the table, or a later one.
-func (t *Table) Confirmed(members []replica.Incarnation, version uint64) (n int) {
+// CountConfirmed returns how many of the members have confirmed a version of the table, or a later one.
+func (t *Table) CountConfirmed(members []replica.Incarnation, version uint64) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range members {

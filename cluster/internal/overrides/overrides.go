@@ -32,10 +32,10 @@ import (
 
 // The bounds of a table.
 const (
-	MaxPerScope      = 1000 // overrides in force per scope
-	maxEnded         = 1000 // overrides that have ended
-	endedTTL         = 7 * 24 * time.Hour
-	maxOverrideBytes = 2048 // encoded size of one override
+	MaxPerScope       = 1000 // overrides in force per scope
+	maxEndedOverrides = 1000 // overrides that have ended
+	endedTTL          = 7 * 24 * time.Hour
+	maxOverrideBytes  = 2048 // encoded size of one override
 )
 
 // Errors of a Table.
@@ -119,8 +119,8 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 		return 0, ErrFull
 	}
 	o.Id, o.Made = rand.Uint64(), t.config.Wall().UnixNano()
-	isRival := func(e Entry) bool { return e.IsInForce() && bytes.Equal(e.Rule, o.Rule) && bytes.Equal(e.Key, o.Key) }
-	for _, e := range t.sorted(isRival) {
+	hasSameRuleAndKey := func(e Entry) bool { return e.IsInForce() && bytes.Equal(e.Rule, o.Rule) && bytes.Equal(e.Key, o.Key) }
+	for _, e := range t.sorted(hasSameRuleAndKey) {
 		o.Made = max(o.Made, e.Made+1) // the new override must win, even if our clock is behind
 		if replaces(e.Override) {
 			t.end(e, o.By)
@@ -255,7 +255,7 @@ func (t *Table) prune() {
 			e.HasExpired, hasExpired = true, true
 			t.entries[id] = e
 		}
-		if hasClockReturned := e.HasExpired && e.Until > now; hasClockReturned && e.Ended == 0 {
+		if hasClockSteppedBack := e.HasExpired && e.Until > now; hasClockSteppedBack && e.Ended == 0 {
 			// The override expired here, and then the clock stepped back. End it explicitly, or a
 			// replica that joins now would enforce it.
 			t.end(e, []byte("a step of the clock"))
@@ -266,7 +266,7 @@ func (t *Table) prune() {
 			delete(t.entries, id)
 		}
 	}
-	t.trimTo(maxEnded, func(e Entry) bool { return !e.IsInForce() })
+	t.trimTo(maxEndedOverrides, func(e Entry) bool { return !e.IsInForce() })
 	for _, s := range []scope{oneKey, oneRule, allRules} {
 		if dropped := t.trimTo(MaxPerScope, s.holds); dropped > 0 {
 			t.config.Log.Warn("the replicas together have more than 1,000 overrides, so those that end first are dropped", "dropped", dropped)

@@ -89,7 +89,7 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 	if _, err := a.add("one more", time.Hour); !errors.Is(err, ErrFull) {
 		t.Errorf("Add(to a full table) = %v, want ErrFull", err)
 	}
-	for i := range maxEnded + 9 {
+	for i := range maxEndedOverrides + 9 {
 		if id, err := a.add("", time.Hour-time.Duration(i)); err != nil || !a.entries[id].IsInForce() || a.entries[id].Override == nil {
 			t.Fatalf("Add(kill switch %d) = %v, want no error and the override in force", i, err)
 		}
@@ -102,12 +102,12 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 			t.Fatalf("%v ends first, and has stayed", e)
 		}
 	}
-	if len(a.entries) != MaxPerScope+1+maxEnded || !bytes.Equal(a.Encode(), b.Encode()) || !strings.Contains(b.log.String(), "dropped=1000") {
-		t.Errorf("merged tables have %d and %d entries, want equal tables of %d and dropped=1000 in the log:\n%s", len(a.entries), len(b.entries), MaxPerScope+1+maxEnded, &b.log)
+	if len(a.entries) != MaxPerScope+1+maxEndedOverrides || !bytes.Equal(a.Encode(), b.Encode()) || !strings.Contains(b.log.String(), "dropped=1000") {
+		t.Errorf("merged tables have %d and %d entries, want equal tables of %d and dropped=1000 in the log:\n%s", len(a.entries), len(b.entries), MaxPerScope+1+maxEndedOverrides, &b.log)
 	}
 	a.now = a.now.Add(24 * time.Hour)
-	if _, err := a.add("one more", time.Hour); err != nil || len(a.entries) != 1+maxEnded {
-		t.Errorf("Add(after all expired) = %v with %d entries, want nil with %d", err, len(a.entries), 1+maxEnded)
+	if _, err := a.add("one more", time.Hour); err != nil || len(a.entries) != 1+maxEndedOverrides {
+		t.Errorf("Add(after all expired) = %v with %d entries, want nil with %d", err, len(a.entries), 1+maxEndedOverrides)
 	}
 }
 

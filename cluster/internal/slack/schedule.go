@@ -23,7 +23,7 @@ const (
 	maxBatch = 512
 	// maxUrgentKeys bounds the queue of keys to report at once. If it is full, a report is sent on
 	// the regular schedule.
-	maxUrgent = 1024
+	maxUrgentKeys = 1024
 	// flushPollInterval is how often Flush checks for unconfirmed tokens.
 	flushPollInterval = time.Millisecond
 )
@@ -73,10 +73,10 @@ func (t *Table) markUrgent(r *Report) {
 		return
 	}
 	r.isUrgent = true
-	t.sendSoon(r.digest)
+	t.queueUrgent(r.digest)
 }
 
-func (t *Table) sendSoon(d store.Digest) {
+func (t *Table) queueUrgent(d store.Digest) {
 	select {
 	case t.urgent <- d:
 		t.wake.Send()
@@ -89,7 +89,7 @@ func (t *Table) sendSoon(d store.Digest) {
 func (t *Table) collectUrgent(due batches) {
 	for range len(t.urgent) {
 		d := <-t.urgent
-		s := t.lock(d)
+		s := t.lockShard(d)
 		if k := s.open[d]; k != nil && k.sent == nil {
 			t.addToBatch(due, t.markSent(s, k))
 		}

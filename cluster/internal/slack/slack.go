@@ -69,8 +69,8 @@ type Table struct {
 	urgent chan store.Digest
 	wake   idle.Signal // wakes Run
 
-	unanswered atomic.Int64 // total tokens in reports that the owner didn't answer
-	warnings   warnings
+	unansweredTokens atomic.Int64 // total tokens in reports that the owner didn't answer
+	warnings         warnings
 }
 
 // A shard holds a subset of the keys. Its lock also guards their reports.
@@ -91,18 +91,18 @@ type key struct {
 	// awaitsOwner is set when a report goes unanswered. The owner may not have charged the tokens
 	// yet, so the key has no allowance until the owner answers again.
 	awaitsOwner bool
-	// lastRestricted is when the key was last found tight or its owner silent.
-	lastRestricted clock.Instant
+	// lastTightOrSilentAt is when the key was last found tight or its owner silent.
+	lastTightOrSilentAt clock.Instant
 }
 
 // New returns a Table that admits nothing before SetMembers.
 func New(c Config) *Table {
-	t := &Table{config: c, urgent: make(chan store.Digest, maxUrgent), wake: idle.NewSignal()}
+	t := &Table{config: c, urgent: make(chan store.Digest, maxUrgentKeys), wake: idle.NewSignal()}
 	t.SetMembers(nil)
 	return t
 }
 
-func (t *Table) lock(d store.Digest) *shard {
+func (t *Table) lockShard(d store.Digest) *shard {
 	s := &t.shards[d.Lo%shardCount]
 	s.mu.Lock()
 	return s
@@ -115,7 +115,7 @@ func (t *Table) Admit(r *store.Request, now clock.Instant) *Report {
 		return nil
 	}
 	allowance := t.members.Load().allowance(r.Rule.Slack, r.Digest)
-	s := t.lock(r.Digest)
+	s := t.lockShard(r.Digest)
 	defer s.mu.Unlock()
 	if t.config.IsLeaving() { // check under the lock, or Flush could miss the tokens
 		return nil
@@ -151,10 +151,10 @@ func (k *key) fits(r *store.Request, allowance int64, now clock.Instant) bool {
 	if k.open != nil && k.open.rule.Encoded != r.Rule.Encoded { // a report charges one set of limits
 		return false
 	}
-	return r.Tokens <= allowance-k.unconfirmed()
+	return r.Tokens <= allowance-k.unconfirmedTokens()
 }
 
-func (k *key) unconfirmed() int64 { return k.open.tokenCount() + k.sent.tokenCount() }
+func (k *key) unconfirmedTokens() int64 { return k.open.tokenCount() + k.sent.tokenCount() }
 
 // isIdle reports whether the key can be forgotten.
 func (k *key) isIdle(now clock.Instant) bool {
@@ -200,12 +200,12 @@ func (t *Table) Observe(r *store.Request, v store.Verdict, asked, now clock.Inst
 }
 
 // ObserveBlock marks a key as tight for the length of a block that this replica has placed on it.
-func (t *Table) Block(d store.Digest, length time.Duration, now clock.Instant) {
+func (t *Table) ObserveBlock(d store.Digest, length time.Duration, now clock.Instant) {
 	t.observe(d, length, 0, now)
 }
 
 func (t *Table) observe(d store.Digest, tight time.Duration, asked, now clock.Instant) {
-	s := t.lock(d)
+	s := t.lockShard(d)
 	defer s.mu.Unlock()
 	k := s.keys[d]
 	if k == nil && tight > 0 {
@@ -233,14 +233,14 @@ func tightPeriod(v store.Verdict, slack int64) time.Duration {
 func (k *key) observe(tight time.Duration, asked, now clock.Instant) {
 	// Answers can arrive out of order. An answer may lift a restriction only if its request was
 	// sent after the restriction was recorded.
-	isNewer := asked > k.lastRestricted
+	isNewer := asked > k.lastTightOrSilentAt
 	if isNewer {
 		k.awaitsOwner = false
 	}
 	switch {
 	case tight > 0:
 		end := now.Add(min(tight, clock.Never.Sub(now)))
-		k.tightUntil, k.lastRestricted = max(k.tightUntil, end), max(k.lastRestricted, now)
+		k.tightUntil, k.lastTightOrSilentAt = max(k.tightUntil, end), max(k.lastTightOrSilentAt, now)
 	case isNewer:
 		k.tightUntil = 0
 	}
@@ -255,7 +255,7 @@ type Metrics struct {
 
 // Metrics returns the current metrics. It scans every key.
 func (t *Table) Metrics() Metrics {
-	m := Metrics{MaxKeys: MaxKeys, Unanswered: t.unanswered.Load()}
+	m := Metrics{MaxKeys: MaxKeys, Unanswered: t.unansweredTokens.Load()}
 	now := t.config.Now()
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -263,7 +263,7 @@ func (t *Table) Metrics() Metrics {
 		for _, k := range s.keys {
 			if !k.isIdle(now) {
 				m.Keys++
-				m.Unconfirmed += k.unconfirmed()
+				m.Unconfirmed += k.unconfirmedTokens()
 			}
 		}
 		s.mu.Unlock()

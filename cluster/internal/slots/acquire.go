@@ -22,18 +22,18 @@ type caller struct {
 	wantsSlot bool
 	askedAt   clock.Instant // when the caller arrived
 	// limit returns the current concurrency limit. It is set only for callers in key.queue.
-	limit     func() int64
-	gone      bool // the caller no longer waits
-	answered  bool
-	granted   bool
-	remaining int64
-	done      chan struct{} // closed when the owner answers, or a queued caller gets its slot
+	limit          func() int64
+	stoppedWaiting bool // the caller no longer waits
+	answered       bool
+	granted        bool
+	remaining      int64
+	done           chan struct{} // closed when the owner answers, or a queued caller gets its slot
 }
 
 // isObsolete reports whether the owner needn't be asked for this caller any more.
 func (c *caller) isObsolete(now clock.Instant) bool {
 	if c.wantsSlot {
-		return c.gone
+		return c.stoppedWaiting
 	}
 	return now.Sub(c.askedAt) > renewalInterval // the periodic renewals take over from here
 }
@@ -49,7 +49,7 @@ func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (grant
 	t.mu.Lock()
 	k := t.getOrAddKey(d)
 	k.limit = limit
-	c := t.syncUsage(k, true)
+	c := t.syncCounts(k, true)
 	t.mu.Unlock()
 	if !t.awaitAnswer(ctx, c) {
 		return false, 0, func() {}, false
@@ -72,7 +72,7 @@ func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (r
 	}
 	c := &caller{wantsSlot: true, askedAt: t.Now(), limit: limit, done: make(chan struct{})}
 	k.queue = append(k.queue, c)
-	t.syncUsage(k, false)
+	t.syncCounts(k, false)
 	t.mu.Unlock()
 	select {
 	case <-c.done:
@@ -93,7 +93,7 @@ func (t *Table) leaveQueue(k *key, c *caller) bool {
 	}
 	i := slices.Index(k.queue, c)
 	k.queue = slices.Delete(k.queue, i, i+1)
-	t.syncUsage(k, false)
+	t.syncCounts(k, false)
 	return true
 }
 
@@ -125,7 +125,7 @@ func (t *Table) releaseOnce(k *key) func() {
 			t.mu.Unlock()
 			return
 		}
-		c := t.syncUsage(k, false)
+		c := t.syncCounts(k, false)
 		t.mu.Unlock()
 		t.awaitAnswer(context.Background(), c)
 	})
@@ -143,6 +143,6 @@ func (t *Table) awaitAnswer(ctx context.Context, c *caller) (answered bool) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c.gone = true
+	c.stoppedWaiting = true
 	return c.answered
 }

@@ -16,18 +16,18 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 	}
 	if kind == AnswerKind {
 		answers, err := decodeAnswers(payload)
-		var usages []usage
+		var counts []slotCounts
 		for _, a := range answers {
-			usages = append(usages, t.acceptPushedGrants(a)...)
+			counts = append(counts, t.acceptPushedGrants(a)...)
 		}
-		return appendUsages(nil, usages...), err
+		return appendCounts(nil, counts...), err
 	}
-	usages, err := decodeUsages(payload)
-	answers := make([]answer, len(usages))
-	for i, u := range usages {
-		answers[i] = t.handleUsage(from, u, now)
+	counts, err := decodeCounts(payload)
+	answers := make([]answer, len(counts))
+	for i, sc := range counts {
+		answers[i] = t.handleCounts(from, sc, now)
 		if !answers[i].Decided {
-			answers[i].Owner = t.Owner(u.Digest.Partition())
+			answers[i].Owner = t.Owner(sc.Digest.Partition())
 		}
 	}
 	return appendAnswers(nil, answers...), err
@@ -36,47 +36,47 @@ func (t *Table) HandleCall(from replica.Incarnation, kind uint8, payload []byte,
 // handleCounts records another replica's slot counts and returns the answer. The answer is
 // undecided if this replica can't grant the partition's slots, or holds newer counts from the
 // sender.
-func (t *Table) handleUsage(from replica.Incarnation, u usage, now clock.Instant) answer {
+func (t *Table) handleCounts(from replica.Incarnation, sc slotCounts, now clock.Instant) answer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.census.pending[u.Digest.Partition()] > 0 {
+	if t.census.pending[sc.Digest.Partition()] > 0 {
 		// Restart the TTL of the sender's stored counts. With a long Config.Timeout, the counts
 		// collected by a census would otherwise expire before the census ends.
-		t.getOrAddKey(u.Digest).extendUsage(from, now)
+		t.getOrAddKey(sc.Digest).restartTTL(from, now)
 	}
-	if !t.canGrant(u.Digest.Partition()) {
+	if !t.canGrant(sc.Digest.Partition()) {
 		return answer{}
 	}
-	u = u.receivedAt(now)
+	sc = sc.withAbsoluteTimes(now)
 	// Extend the TTL if either replica is starved: the next renewal will be late, and the requests
 	// keep running meanwhile.
-	asked := min(u.Expire.Sub(now), usageTTL+lag.MaxTimeout)
-	u.Replica, u.Granted, u.Expire = from, 0, now.Add(max(asked, usageTTL)+t.Lag.Grace())
-	return t.decide(t.getOrAddKey(u.Digest), u, now)
+	asked := min(sc.Expire.Sub(now), countsTTL+lag.MaxTimeout)
+	sc.Replica, sc.Granted, sc.Expire = from, 0, now.Add(max(asked, countsTTL)+t.Lag.Grace())
+	return t.recordAndGrant(t.getOrAddKey(sc.Digest), sc, now)
 }
 
 // restartTTL postpones the expiry of a replica's stored counts, if there are any.
-func (k *key) extendUsage(id replica.Incarnation, now clock.Instant) {
+func (k *key) restartTTL(id replica.Incarnation, now clock.Instant) {
 	if i := k.indexOf(id); i >= 0 {
-		k.usages[i].Expire = now.Add(usageTTL)
+		k.counts[i].Expire = now.Add(countsTTL)
 	}
 }
 
 // recordAndGrant records a replica's counts and grants the free slots: first to the queued callers
 // of all replicas, then to that replica's callers that don't queue (Wanted). t.mu is held.
-func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
-	if i := k.indexOf(u.Replica); i >= 0 && k.usages[i].Number == u.Number {
-		return k.answerTo(u.Replica, now) // a duplicate call: repeat the lost answer
+func (t *Table) recordAndGrant(k *key, sc slotCounts, now clock.Instant) answer {
+	if i := k.indexOf(sc.Replica); i >= 0 && k.counts[i].Number == sc.Number {
+		return k.answerTo(sc.Replica, now) // a duplicate call: repeat the lost answer
 	}
-	if !k.recordUsage(u) {
+	if !k.recordCounts(sc) {
 		return answer{}
 	}
-	t.grantToWaiters(k, u.Replica, now)
-	granted := max(0, min(u.Wanted, k.answerTo(u.Replica, now).Free))
-	i := k.indexOf(u.Replica)
-	k.usages[i].Running += granted
-	k.usages[i].Granted += granted
-	return k.answerTo(u.Replica, now)
+	t.grantToWaiters(k, sc.Replica, now)
+	granted := max(0, min(sc.Wanted, k.answerTo(sc.Replica, now).Free))
+	i := k.indexOf(sc.Replica)
+	k.counts[i].Running += granted
+	k.counts[i].Granted += granted
+	return k.answerTo(sc.Replica, now)
 }
 
 // grantToWaiters grants free slots to the queued callers of all replicas, in order of arrival.
@@ -84,21 +84,21 @@ func (t *Table) decide(k *key, u usage, now clock.Instant) answer {
 func (t *Table) grantToWaiters(k *key, asker replica.Incarnation, now clock.Instant) {
 	for {
 		if asker != t.Self {
-			k.recordUsage(t.newUsage(k, now))
+			k.recordCounts(t.issueCounts(k, now))
 		}
-		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now })
-		u := k.firstInLine()
-		if u == nil {
+		k.counts = slices.DeleteFunc(k.counts, func(sc slotCounts) bool { return sc.Expire <= now })
+		sc := k.firstInLine()
+		if sc == nil {
 			return
 		}
-		granted := min(u.Waiting, u.Limit-k.runningEverywhere())
+		granted := min(sc.Waiting, sc.Limit-k.runningEverywhere())
 		if granted <= 0 {
 			return
 		}
-		u.Running += granted
-		u.Granted += granted
-		u.Waiting -= granted
-		switch id := u.Replica; id {
+		sc.Running += granted
+		sc.Granted += granted
+		sc.Waiting -= granted
+		switch id := sc.Replica; id {
 		case asker: // the answer to the asker's call will carry the slots
 		case t.Self:
 			t.acceptGrants(k, k.answerTo(t.Self, now), nil, now)
@@ -109,22 +109,22 @@ func (t *Table) grantToWaiters(k *key, asker replica.Incarnation, now clock.Inst
 }
 
 // firstInLine returns the counts of the replica whose caller has waited longest, or nil.
-func (k *key) firstInLine() (first *usage) {
-	for i := range k.usages {
-		u := &k.usages[i]
-		if u.Waiting <= 0 {
+func (k *key) firstInLine() (first *slotCounts) {
+	for i := range k.counts {
+		sc := &k.counts[i]
+		if sc.Waiting <= 0 {
 			continue
 		}
-		if first == nil || u.Since < first.Since {
-			first = u
+		if first == nil || sc.Since < first.Since {
+			first = sc
 		}
 	}
 	return first
 }
 
 func (k *key) runningEverywhere() (running int64) {
-	for _, u := range k.usages {
-		running += u.Running
+	for _, sc := range k.counts {
+		running += sc.Running
 	}
 	return running
 }
@@ -132,14 +132,14 @@ func (k *key) runningEverywhere() (running int64) {
 // answerTo builds the answer to the latest counts that replica id sent.
 func (k *key) answerTo(id replica.Incarnation, now clock.Instant) answer {
 	a := answer{Decided: true, Digest: k.digest}
-	for _, u := range k.usages {
-		a.Free -= u.Running
+	for _, sc := range k.counts {
+		a.Free -= sc.Running
 		switch {
-		case u.Replica == id:
-			a.Number, a.Granted = u.Number, u.Granted
-			a.Free += u.Limit
-		case u.Waiting > 0:
-			a.Before = min(a.Before, u.Since.Sub(now))
+		case sc.Replica == id:
+			a.Number, a.Granted = sc.Number, sc.Granted
+			a.Free += sc.Limit
+		case sc.Waiting > 0:
+			a.Before = min(a.Before, sc.Since.Sub(now))
 		}
 	}
 	a.Free = max(0, a.Free)
@@ -153,24 +153,24 @@ func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 	a := k.answerTo(to, t.Now())
 	t.mu.Unlock()
 	for a.Granted > 0 {
-		next := t.deliver(to, a)
+		next := t.deliverAnswer(to, a)
 		if len(next) == 0 {
 			return
 		}
-		a = t.handleUsage(to, next[0], t.Now())
+		a = t.handleCounts(to, next[0], t.Now())
 	}
 }
 
-// deliver sends an answer, retrying until it arrives, and returns the reply. Retries are needed
+// deliverAnswer sends an answer, retrying until it arrives, and returns the reply. Retries are needed
 // because an owner that has just joined may not know the receiver yet, which would leave the slot
 // idle. deliver gives up after renewalInterval, because the receiver's next renewal makes the owner
 // grant the slot again.
-func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
+func (t *Table) deliverAnswer(to replica.Incarnation, a answer) []slotCounts {
 	began := t.Now()
 	for t.Now().Sub(began) < renewalInterval && !t.hasStopped() {
 		payload, err := t.Call(to, AnswerKind, appendAnswers(nil, a))
 		if err == nil {
-			next, _ := decodeUsages(payload)
+			next, _ := decodeCounts(payload)
 			return next
 		}
 		time.Sleep(t.retryBackoff(began))
@@ -180,19 +180,19 @@ func (t *Table) deliver(to replica.Incarnation, a answer) []usage {
 
 // indexOf returns the index of a replica's counts in k.counts, or -1.
 func (k *key) indexOf(id replica.Incarnation) int {
-	return slices.IndexFunc(k.usages, func(u usage) bool { return u.Replica == id })
+	return slices.IndexFunc(k.counts, func(sc slotCounts) bool { return sc.Replica == id })
 }
 
 // recordCounts stores the latest counts of a replica. It returns false if the same or newer counts
 // are already stored.
-func (k *key) recordUsage(u usage) bool {
-	switch i := k.indexOf(u.Replica); {
+func (k *key) recordCounts(sc slotCounts) bool {
+	switch i := k.indexOf(sc.Replica); {
 	case i < 0:
-		k.usages = append(k.usages, u)
-	case k.usages[i].Number >= u.Number:
+		k.counts = append(k.counts, sc)
+	case k.counts[i].Number >= sc.Number:
 		return false
 	default:
-		k.usages[i] = u
+		k.counts[i] = sc
 	}
 	return true
 }
@@ -204,9 +204,9 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, k := range t.keys[partition] {
-		k.recordUsage(t.newUsage(k, now))
-		for _, u := range k.usages {
-			b = appendUsages(b, u.sentAt(now))
+		k.recordCounts(t.issueCounts(k, now))
+		for _, sc := range k.counts {
+			b = appendCounts(b, sc.withRelativeTimes(now))
 		}
 	}
 	if t.census.pending[partition] > 0 {
@@ -218,22 +218,22 @@ func (t *Table) Append(b []byte, partition int, now clock.Instant) []byte {
 // Merge adds the counts that Append encoded on another replica. Call it before Config.Owned becomes
 // true. It skips unreadable counts, and reports them in an unreadable.Items error.
 func (t *Table) Merge(partition int, b []byte, now clock.Instant) error {
-	uncounted, err := t.mergeUsages(b, now)
+	uncounted, err := t.mergeCounts(b, now)
 	if len(uncounted) > 0 {
 		t.StartCensus(partition, uncounted)
 	}
 	return err
 }
 
-// mergeUsages records the counts encoded in b, which may span several partitions. It returns the
+// mergeCounts records the counts encoded in b, which may span several partitions. It returns the
 // replicas whose counts may be missing because the sender's census was unfinished.
-func (t *Table) mergeUsages(b []byte, now clock.Instant) (uncounted []replica.Incarnation, _ error) {
-	list, uncounted, err := decodeReadableUsages(b)
+func (t *Table) mergeCounts(b []byte, now clock.Instant) (uncounted []replica.Incarnation, _ error) {
+	list, uncounted, err := decodeReadableCounts(b)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, u := range list {
-		if u.Replica != t.Self {
-			t.getOrAddKey(u.Digest).recordUsage(u.receivedAt(now))
+	for _, sc := range list {
+		if sc.Replica != t.Self {
+			t.getOrAddKey(sc.Digest).recordCounts(sc.withAbsoluteTimes(now))
 		}
 	}
 	return uncounted, err

@@ -14,27 +14,27 @@ func (t *Table) retryBackoff(firstTry clock.Instant) time.Duration {
 	return max(2*time.Millisecond, t.Now().Sub(firstTry)/8)
 }
 
-// syncUsage schedules a call that sends the key's counts to the owner, and returns a caller that
+// syncCounts schedules a call that sends the key's counts to the owner, and returns a caller that
 // receives the answer. If wantsSlot is true, the call also asks for a slot without queueing.
 // t.mu is held.
-func (t *Table) syncUsage(k *key, wantsSlot bool) *caller {
+func (t *Table) syncCounts(k *key, wantsSlot bool) *caller {
 	c := &caller{wantsSlot: wantsSlot, askedAt: t.Now(), done: make(chan struct{})}
 	k.pendingCallers = append(k.pendingCallers, c)
-	t.ask(k)
+	t.startCall(k)
 	return c
 }
 
 // startCall sends the key's counts to its owner on behalf of all pending callers, or answers them
 // directly if this replica can grant the slots. It does nothing while a call is in flight; endCall
 // then starts the next one. t.mu is held.
-func (t *Table) ask(k *key) {
+func (t *Table) startCall(k *key) {
 	if k.hasCallInFlight() {
 		return
 	}
 	p, now := k.digest.Partition(), t.Now()
 	t.prepareCall(k, now)
 	if t.canGrant(p) {
-		t.endCall(k, t.decide(k, k.inFlight, now))
+		t.endCall(k, t.recordAndGrant(k, k.inFlightCounts, now))
 		return
 	}
 	t.Go("slots", func() { t.send(t.Owner(p), []*key{k}) })
@@ -45,41 +45,41 @@ func (t *Table) ask(k *key) {
 func (t *Table) prepareCall(k *key, now clock.Instant) {
 	k.inFlightCallers = slices.DeleteFunc(k.pendingCallers, func(c *caller) bool { return c.isObsolete(now) })
 	k.pendingCallers = nil
-	u := t.newUsage(k, now)
+	sc := t.issueCounts(k, now)
 	for _, c := range k.inFlightCallers {
 		if c.wantsSlot {
-			u.Wanted++
-			k.countedUntil = u.Expire
+			sc.Wanted++
+			k.countedUntil = sc.Expire
 		}
 	}
-	k.inFlight = u
+	k.inFlightCounts = sc
 }
 
 // issueCounts returns this replica's current counts for a key under a new sequence number. From
 // then on, answers with earlier numbers are ignored. t.mu is held.
-func (t *Table) newUsage(k *key, now clock.Instant) usage {
-	t.lastUsageNumber++
-	k.usageNumber, k.acceptedSlots = t.lastUsageNumber, 0
-	u := usage{Digest: k.digest, Replica: t.Self, Number: t.lastUsageNumber, Running: k.running, Expire: now.Add(usageTTL + t.Lag.Grace())}
+func (t *Table) issueCounts(k *key, now clock.Instant) slotCounts {
+	t.lastCountsSeq++
+	k.countsSeq, k.acceptedSlots = t.lastCountsSeq, 0
+	sc := slotCounts{Digest: k.digest, Replica: t.Self, Number: t.lastCountsSeq, Running: k.running, Expire: now.Add(countsTTL + t.Lag.Grace())}
 	if len(k.queue) > 0 {
 		first := k.queue[0]
-		k.limit, u.Waiting, u.Since = first.limit(), int64(len(k.queue)), first.askedAt
+		k.limit, sc.Waiting, sc.Since = first.limit(), int64(len(k.queue)), first.askedAt
 	}
-	u.Limit = k.limit
-	if u.Running+u.Waiting > 0 {
-		k.countedUntil = u.Expire
+	sc.Limit = k.limit
+	if sc.Running+sc.Waiting > 0 {
+		k.countedUntil = sc.Expire
 	}
-	return u
+	return sc
 }
 
 // send sends the prepared counts of keys in one call, and applies the answers.
 func (t *Table) send(to replica.Incarnation, keys []*key) {
 	now := t.Now()
-	usages := make([]usage, len(keys))
+	counts := make([]slotCounts, len(keys))
 	for i, k := range keys {
-		usages[i] = k.inFlight.sentAt(now)
+		counts[i] = k.inFlightCounts.withRelativeTimes(now)
 	}
-	payload, err := t.Call(to, UsageKind, appendUsages(nil, usages...))
+	payload, err := t.Call(to, CountsKind, appendCounts(nil, counts...))
 	answers, _ := decodeAnswers(payload)
 	if err != nil || len(answers) != len(keys) {
 		answers = make([]answer, len(keys))
@@ -97,16 +97,16 @@ func (t *Table) send(to replica.Incarnation, keys []*key) {
 // endCall applies the answer to the key's call in flight. If the answer is undecided or outdated,
 // the callers retry after a backoff. t.mu is held.
 func (t *Table) endCall(k *key, a answer) {
-	asked, callers := k.inFlight, k.inFlightCallers
-	k.inFlight, k.inFlightCallers = usage{}, nil
+	asked, callers := k.inFlightCounts, k.inFlightCallers
+	k.inFlightCounts, k.inFlightCallers = slotCounts{}, nil
 	// Discard the answer if we issued newer counts during the call. The newer counts omit the slots
 	// that this answer grants, so a new owner that relies on them could grant the same slots again.
-	isVoid := k.usageNumber != asked.Number
-	if !a.Decided || isVoid {
+	isOutdated := k.countsSeq != asked.Number
+	if !a.Decided || isOutdated {
 		k.pendingCallers = append(callers, k.pendingCallers...)
 		if len(k.pendingCallers) > 0 {
 			pause := t.retryBackoff(k.pendingCallers[0].askedAt)
-			t.Go("slots", func() { t.askLater(k, pause) })
+			t.Go("slots", func() { t.startCallAfter(k, pause) })
 		}
 		return
 	}
@@ -120,16 +120,16 @@ func (t *Table) endCall(k *key, a answer) {
 	}
 	// Slots are left over if a caller stopped waiting. The next call returns them to the owner.
 	if left > 0 || len(k.pendingCallers) > 0 {
-		t.ask(k)
+		t.startCall(k)
 	}
 }
 
-func (t *Table) askLater(k *key, pause time.Duration) {
+func (t *Table) startCallAfter(k *key, pause time.Duration) {
 	time.Sleep(pause)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(k.pendingCallers) > 0 {
-		t.ask(k)
+		t.startCall(k)
 	}
 }
 
@@ -141,9 +141,9 @@ func (t *Table) acceptGrants(k *key, a answer, callers []*caller, now clock.Inst
 	left = a.Granted - k.acceptedSlots
 	k.acceptedSlots = max(k.acceptedSlots, a.Granted)
 	// Callers that arrived after this time must wait behind a caller of another replica.
-	lastInTurn := now.Add(a.Before)
+	arrivalCutoff := now.Add(a.Before)
 
-	for left > 0 && len(k.queue) > 0 && k.queue[0].askedAt <= lastInTurn {
+	for left > 0 && len(k.queue) > 0 && k.queue[0].askedAt <= arrivalCutoff {
 		first := k.queue[0]
 		k.queue = slices.Delete(k.queue, 0, 1)
 		k.assignSlot(first)
@@ -152,8 +152,8 @@ func (t *Table) acceptGrants(k *key, a answer, callers []*caller, now clock.Inst
 		left--
 	}
 	for _, c := range callers {
-		isWaiting := c.wantsSlot && !c.gone
-		if left > 0 && isWaiting && c.askedAt <= lastInTurn {
+		isWaiting := c.wantsSlot && !c.stoppedWaiting
+		if left > 0 && isWaiting && c.askedAt <= arrivalCutoff {
 			k.assignSlot(c)
 			left--
 		}
@@ -170,7 +170,7 @@ func (k *key) assignSlot(c *caller) {
 // acceptPushedGrants accepts slots that the owner granted to queued callers without being asked. It
 // returns this replica's updated counts for the reply, or nil if the key is unknown or a separate
 // call carries the counts.
-func (t *Table) acceptPushedGrants(a answer) []usage {
+func (t *Table) acceptPushedGrants(a answer) []slotCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.keys[a.Digest.Partition()][a.Digest]
@@ -179,7 +179,7 @@ func (t *Table) acceptPushedGrants(a answer) []usage {
 	}
 	now := t.Now()
 	unused := a.Granted
-	if k.usageNumber == a.Number {
+	if k.countsSeq == a.Number {
 		unused = t.acceptGrants(k, a, nil, now)
 	}
 	switch {
@@ -187,10 +187,10 @@ func (t *Table) acceptPushedGrants(a answer) []usage {
 		// Return the unused slots in a separate call, which is retried until an owner answers.
 		// Other replicas may be waiting for them, and our reply could reach a sender that no longer
 		// owns the key.
-		t.syncUsage(k, false)
+		t.syncCounts(k, false)
 		return nil
 	case k.hasCallInFlight(): // new counts would invalidate the answer to that call
 		return nil
 	}
-	return []usage{t.newUsage(k, now).sentAt(now)}
+	return []slotCounts{t.issueCounts(k, now).withRelativeTimes(now)}
 }

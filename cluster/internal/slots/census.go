@@ -75,7 +75,7 @@ func (t *Table) runCensus() {
 	request := pb.Append(nil, &pb.Partitions{Numbers: partitions})
 	var calls sync.WaitGroup
 	for _, id := range replicas {
-		calls.Go(func() { t.fetchUsages(id, request) })
+		calls.Go(func() { t.fetchCounts(id, request) })
 	}
 	calls.Wait()
 }
@@ -95,13 +95,13 @@ func (t *Table) endCensus(partitions []uint32) {
 	}
 }
 
-func (t *Table) fetchUsages(id replica.Incarnation, request []byte) {
-	if usages, err := t.Call(id, CensusKind, request); err == nil {
-		_, _ = t.mergeUsages(usages, t.Now()) // the next renewal resends unreadable counts
+func (t *Table) fetchCounts(id replica.Incarnation, request []byte) {
+	if counts, err := t.Call(id, CensusKind, request); err == nil {
+		_, _ = t.mergeCounts(counts, t.Now()) // the next renewal resends unreadable counts
 	}
 }
 
-func (t *Table) answerCensus(payload []byte, now clock.Instant) (usages []byte, err error) {
+func (t *Table) answerCensus(payload []byte, now clock.Instant) (counts []byte, err error) {
 	var request pb.Partitions
 	if err := proto.Unmarshal(payload, &request); err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
@@ -110,7 +110,7 @@ func (t *Table) answerCensus(payload []byte, now clock.Instant) (usages []byte, 
 		if p >= ring.Partitions {
 			return nil, fmt.Errorf("slots: partition %d of %d", p, ring.Partitions)
 		}
-		usages = t.Append(usages, int(p), now)
+		counts = t.Append(counts, int(p), now)
 	}
-	return usages, nil
+	return counts, nil
 }

@@ -15,7 +15,7 @@ import (
 // The kinds of calls. An asker sends counts and receives answers. An owner that grants slots to
 // waiting callers sends answers and receives counts.
 const (
-	UsageKind  = uint8(pb.CallKind_CALL_SLOT_USAGES)
+	CountsKind = uint8(pb.CallKind_CALL_SLOT_USAGES)
 	AnswerKind = uint8(pb.CallKind_CALL_SLOT_ANSWERS)
 	CensusKind = uint8(pb.CallKind_CALL_SLOT_CENSUS) // see census.go
 )
@@ -24,7 +24,7 @@ const (
 // owner keeps the latest counts of each replica, and adds the slots that were granted since. The
 // counts move with the ownership of a partition. In a message, times are relative to when it was
 // sent.
-type usage struct {
+type slotCounts struct {
 	Digest  store.Digest
 	Replica replica.Incarnation
 	Number  uint64 // sequence number; increases each time the replica issues counts
@@ -37,18 +37,18 @@ type usage struct {
 	Expire  clock.Instant // when the owner forgets these counts
 }
 
-// sentAt returns the counts with their times made relative to now, for sending.
-func (u usage) sentAt(now clock.Instant) usage {
-	u.Since -= now
-	u.Expire -= now
-	return u
+// withRelativeTimes returns the counts with their times made relative to now, for sending.
+func (sc slotCounts) withRelativeTimes(now clock.Instant) slotCounts {
+	sc.Since -= now
+	sc.Expire -= now
+	return sc
 }
 
-// receivedAt converts the relative times of received counts to this replica's clock.
-func (u usage) receivedAt(now clock.Instant) usage {
-	u.Since += now
-	u.Expire += now
-	return u
+// withAbsoluteTimes converts the relative times of received counts to this replica's clock.
+func (sc slotCounts) withAbsoluteTimes(now clock.Instant) slotCounts {
+	sc.Since += now
+	sc.Expire += now
+	return sc
 }
 
 // An answer is the owner's reply to a replica's slotCounts. The zero value is undecided.
@@ -65,14 +65,14 @@ type answer struct {
 	Free   int64 // slots that are still free
 }
 
-// appendUsages appends encoded counts to b, which must be empty or hold other encoded counts.
-func appendUsages(b []byte, usages ...usage) []byte {
+// appendCounts appends encoded counts to b, which must be empty or hold other encoded counts.
+func appendCounts(b []byte, counts ...slotCounts) []byte {
 	var list pb.SlotUsages
-	for _, u := range usages {
+	for _, sc := range counts {
 		list.Usages = append(list.Usages, &pb.SlotUsage{
-			Digest: &pb.Digest{Hi: u.Digest.Hi, Lo: u.Digest.Lo}, Replica: uint64(u.Replica), Number: u.Number,
-			Limit: u.Limit, Running: u.Running, Wanted: u.Wanted, Waiting: u.Waiting,
-			Since: int64(u.Since), Granted: u.Granted, Expire: int64(u.Expire),
+			Digest: &pb.Digest{Hi: sc.Digest.Hi, Lo: sc.Digest.Lo}, Replica: uint64(sc.Replica), Number: sc.Number,
+			Limit: sc.Limit, Running: sc.Running, Wanted: sc.Wanted, Waiting: sc.Waiting,
+			Since: int64(sc.Since), Granted: sc.Granted, Expire: int64(sc.Expire),
 		})
 	}
 	return pb.Append(b, &list)
@@ -90,21 +90,21 @@ func appendUncounted(b []byte, replicas []replica.Incarnation) []byte {
 
 // decodeCounts decodes the list of slotCounts in a call. It fails if any entry is unreadable,
 // because answers are matched to entries by position.
-func decodeUsages(b []byte) ([]usage, error) {
-	usages, _, err := decodeReadableUsages(b)
+func decodeCounts(b []byte) ([]slotCounts, error) {
+	counts, _, err := decodeReadableCounts(b)
 	if err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
-	return usages, nil
+	return counts, nil
 }
 
-// decodeReadableUsages decodes a list of slotCounts. It skips unreadable ones, and reports them in an
+// decodeReadableCounts decodes a list of slotCounts. It skips unreadable ones, and reports them in an
 // unreadable.Items error.
-func decodeReadableUsages(b []byte) (usages []usage, uncounted []replica.Incarnation, err error) {
+func decodeReadableCounts(b []byte) (counts []slotCounts, uncounted []replica.Incarnation, err error) {
 	var list pb.SlotUsages
 	skipped := pb.ReadList(b, &list)
 	for _, u := range list.Usages {
-		usages = append(usages, usage{
+		counts = append(counts, slotCounts{
 			Digest: decodeDigest(u.Digest), Replica: replica.Incarnation(u.Replica), Number: u.Number,
 			Limit: u.Limit, Running: u.Running, Wanted: u.Wanted, Waiting: u.Waiting,
 			Since: clock.Instant(u.Since), Granted: u.Granted, Expire: clock.Instant(u.Expire),
@@ -113,7 +113,7 @@ func decodeReadableUsages(b []byte) (usages []usage, uncounted []replica.Incarna
 	for _, id := range list.Uncounted {
 		uncounted = append(uncounted, replica.Incarnation(id))
 	}
-	return usages, uncounted, skipped.Err()
+	return counts, uncounted, skipped.Err()
 }
 
 func appendAnswers(b []byte, answers ...answer) []byte {

@@ -9,7 +9,7 @@ import (
 
 // After any message from another replica, the answers are possible, and the table still works.
 func FuzzSlotsMessages(f *testing.F) {
-	f.Add(appendUsages(nil, usage{Digest: key1, Number: 1, Limit: 3, Running: 1, Wanted: 4, Waiting: 2}, usage{Digest: key1, Number: 2}))
+	f.Add(appendCounts(nil, slotCounts{Digest: key1, Number: 1, Limit: 3, Running: 1, Wanted: 4, Waiting: 2}, slotCounts{Digest: key1, Number: 2}))
 	f.Add(appendAnswers(nil, answer{Decided: true, Digest: key1, Number: 1, Granted: 5}))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		table := New(Config{
@@ -23,15 +23,15 @@ func FuzzSlotsMessages(f *testing.F) {
 		for range 2 {
 			k.queue = append(k.queue, &caller{wantsSlot: true, limit: fixed(2), done: make(chan struct{})})
 		}
-		if b, err := table.HandleCall(2, UsageKind, payload, 1); err == nil {
-			usages, _ := decodeUsages(payload)
+		if b, err := table.HandleCall(2, CountsKind, payload, 1); err == nil {
+			counts, _ := decodeCounts(payload)
 			answers, err := decodeAnswers(b)
-			if err != nil || len(answers) != len(usages) {
-				t.Fatalf("HandleCall() returned %d answers to %d usages, error %v; want one answer each", len(answers), len(usages), err)
+			if err != nil || len(answers) != len(counts) {
+				t.Fatalf("HandleCall() returned %d answers to %d usages, error %v; want one answer each", len(answers), len(counts), err)
 			}
 			for _, a := range answers {
 				if a.Granted < 0 || a.Free < 0 {
-					t.Errorf("HandleCall(%+v) answered %+v, want Granted and Free >= 0", usages, a)
+					t.Errorf("HandleCall(%+v) answered %+v, want Granted and Free >= 0", counts, a)
 				}
 			}
 		}

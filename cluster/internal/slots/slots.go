@@ -46,9 +46,9 @@ import (
 
 const (
 	renewalInterval = time.Second         // how often a replica resends its counts
-	usageTTL        = 3 * renewalInterval // how long the owner keeps counts that aren't renewed
-	// maxUsagesPerCall bounds the number of keys in one call.
-	maxUsagesPerCall = 1024
+	countsTTL       = 3 * renewalInterval // how long the owner keeps counts that aren't renewed
+	// maxKeysPerCall bounds the number of keys in one call.
+	maxKeysPerCall = 1024
 )
 
 // Config connects a Table with its replica. All fields but Stopped and Lag are required.
@@ -85,24 +85,24 @@ type Table struct {
 	Config
 	wake idle.Signal // wakes Run when a key is added
 
-	mu              sync.Mutex
-	keys            [ring.Partitions]map[store.Digest]*key
-	lastUsageNumber uint64 // sequence number of this replica's latest counts for any key
-	census          census
+	mu            sync.Mutex
+	keys          [ring.Partitions]map[store.Digest]*key
+	lastCountsSeq uint64 // sequence number of this replica's latest counts for any key
+	census        census
 }
 
 // key is the state of one key. Table.mu guards all fields.
 type key struct {
 	digest  store.Digest
 	limit   int64
-	running int64     // requests that run on this replica
-	queue   []*caller // callers that wait for a slot, in the order of their calls
-	usages  []usage   // the latest counts of each replica, kept by the owner
+	running int64        // requests that run on this replica
+	queue   []*caller    // callers that wait for a slot, in the order of their calls
+	counts  []slotCounts // the latest counts of each replica, kept by the owner
 
-	pendingCallers  []*caller // callers that will share the next call to the owner
-	inFlightCallers []*caller // callers that share the call in flight
-	inFlight        usage     // the counts sent in the call in flight, or zero
-	usageNumber     uint64    // sequence number of this replica's latest counts for the key
+	pendingCallers  []*caller  // callers that will share the next call to the owner
+	inFlightCallers []*caller  // callers that share the call in flight
+	inFlightCounts  slotCounts // the counts sent in the call in flight, or zero
+	countsSeq       uint64     // sequence number of this replica's latest counts for the key
 	// acceptedSlots is how many slots the owner has granted so far in answer to the latest counts.
 	acceptedSlots int64
 	// countedUntil is the time until which the owner may believe that requests run or wait here.
@@ -110,7 +110,7 @@ type key struct {
 }
 
 // hasCallInFlight reports whether a call about the key awaits the owner's answer.
-func (k *key) hasCallInFlight() bool { return k.inFlight.Number != 0 }
+func (k *key) hasCallInFlight() bool { return k.inFlightCounts.Number != 0 }
 
 // hasPendingCall reports whether a call about the key is in flight or about to start.
 func (k *key) hasPendingCall() bool { return k.hasCallInFlight() || len(k.pendingCallers) > 0 }
@@ -153,7 +153,7 @@ func (t *Table) renew(now clock.Instant) (pause time.Duration) {
 		}
 	}
 	for to, keys := range calls {
-		for part := range slices.Chunk(keys, maxUsagesPerCall) {
+		for part := range slices.Chunk(keys, maxKeysPerCall) {
 			t.Go("slots", func() { t.sendRenewal(to, part) })
 		}
 	}
@@ -205,10 +205,10 @@ func (t *Table) prepareRenewals(partition int, now clock.Instant) (due []*key, a
 		if owned {
 			t.grantToWaiters(k, 0, now)
 		}
-		k.usages = slices.DeleteFunc(k.usages, func(u usage) bool { return u.Expire <= now || u.Replica == t.Self })
+		k.counts = slices.DeleteFunc(k.counts, func(sc slotCounts) bool { return sc.Expire <= now || sc.Replica == t.Self })
 		switch {
 		case k.hasPendingCall():
-		case !k.needsRenewal(now) && len(k.usages) == 0:
+		case !k.needsRenewal(now) && len(k.counts) == 0:
 			delete(t.keys[partition], d)
 			continue
 		case k.needsRenewal(now) && !owned:
@@ -227,9 +227,9 @@ func (t *Table) prepareRenewals(partition int, now clock.Instant) (due []*key, a
 // requests, or clock.Never.
 func (k *key) nextExpiry() clock.Instant {
 	next := clock.Never
-	for _, u := range k.usages {
-		if u.Running+u.Waiting > 0 {
-			next = min(next, u.Expire)
+	for _, sc := range k.counts {
+		if sc.Running+sc.Waiting > 0 {
+			next = min(next, sc.Expire)
 		}
 	}
 	return next

@@ -108,10 +108,10 @@ func (r *replicas) acquire(id replica.Incarnation, limit int64) (granted bool, r
 }
 
 // ask sends a usage of key1. The default of its limit is 1.
-func (r *replicas) ask(from, to replica.Incarnation, u usage) answer {
+func (r *replicas) ask(from, to replica.Incarnation, sc slotCounts) answer {
 	r.Helper()
-	u.Digest, u.Limit = key1, cmp.Or(u.Limit, 1)
-	payload, err := r.tables[to].HandleCall(from, UsageKind, appendUsages(nil, u), r.now())
+	sc.Digest, sc.Limit = key1, cmp.Or(sc.Limit, 1)
+	payload, err := r.tables[to].HandleCall(from, CountsKind, appendCounts(nil, sc), r.now())
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -247,7 +247,7 @@ func TestSlotsAfterACrash(t *testing.T) {
 		r.silent.Store(replica.Incarnation(1), true)
 		r.merge(2, r.tables[3].Append(nil, key1Partition, r.now()))
 		r.owner.Store(2)
-		time.Sleep(usageTTL)
+		time.Sleep(countsTTL)
 		for i, want := range []bool{true, true, false} {
 			if granted, _ := r.acquire(replica.Incarnation(2+i%2), 6); granted != want {
 				t.Errorf("request %d: Acquire() granted = %t, want %t", i, granted, want)
@@ -310,7 +310,7 @@ func TestSlotWhoseAnswerIsUnderWay(t *testing.T) {
 				r.merge(next, r.tables[2].Append(nil, key1Partition, r.now()))
 			}
 			r.owner.Store(uint64(next))
-			a := r.ask(4, next, usage{Number: 1, Wanted: 1})
+			a := r.ask(4, next, slotCounts{Number: 1, Wanted: 1})
 			if granted := <-answered; granted == (a.Granted == 1) || !a.Decided {
 				t.Errorf("owner %d: replica 2 got the slot: %t; replica 4 got %+v; want a decision, and exactly one grant", next, granted, a)
 			}
@@ -340,8 +340,8 @@ func TestReleaseWhileTheOwnerIsSilent(t *testing.T) {
 // The first answer to a usage can be lost.
 func TestRepeatedUsageGetsTheSameAnswer(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
-		u := usage{Number: 1, Wanted: 2, Limit: 5}
-		first, second := r.ask(2, 1, u), r.ask(2, 1, u)
+		sc := slotCounts{Number: 1, Wanted: 2, Limit: 5}
+		first, second := r.ask(2, 1, sc), r.ask(2, 1, sc)
 		if first != second || first.Granted != 2 || first.Free != 3 {
 			t.Errorf("ask(same usage) = %+v, then %+v; want equal answers with 2 granted and 3 free", first, second)
 		}
@@ -350,8 +350,8 @@ func TestRepeatedUsageGetsTheSameAnswer(t *testing.T) {
 
 func TestOvertakenUsageIsIgnored(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
-		r.ask(2, 1, usage{Number: 2})
-		if a := r.ask(2, 1, usage{Number: 1, Wanted: 1}); a.Decided {
+		r.ask(2, 1, slotCounts{Number: 2})
+		if a := r.ask(2, 1, slotCounts{Number: 1, Wanted: 1}); a.Decided {
 			t.Errorf("ask(overtaken usage) = %+v, want undecided", a)
 		}
 		if granted, _ := r.acquire(1, 1); !granted {
@@ -366,7 +366,7 @@ func TestNothingHappensWhileNothingRuns(t *testing.T) {
 			release()
 		}
 		before := r.calls.Load()
-		time.Sleep(2 * usageTTL)
+		time.Sleep(2 * countsTTL)
 		for id, table := range r.tables {
 			if table.renew(r.now()) > 0 {
 				t.Errorf("replica %d still has a key", id)
@@ -394,7 +394,7 @@ func TestStoppedTableKeepsNoKeys(t *testing.T) {
 
 func TestMalformedMessages(t *testing.T) {
 	table := New(Config{})
-	if _, err := table.HandleCall(1, UsageKind, make([]byte, 47), 0); err == nil {
+	if _, err := table.HandleCall(1, CountsKind, make([]byte, 47), 0); err == nil {
 		t.Error("HandleCall accepts an incomplete usage")
 	}
 	if err := table.Merge(0, make([]byte, 1), 0); err == nil {

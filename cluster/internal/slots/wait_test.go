@@ -275,7 +275,7 @@ func (j *jobs) crash(id, next replica.Incarnation) {
 func TestCrashedReplicaDoesNotBlockTheQueue(t *testing.T) {
 	for first := range replica.Incarnation(3) {
 		simulate(t, 3, func(r *replicas) {
-			j := newJobs(r, 2, usageTTL)
+			j := newJobs(r, 2, countsTTL)
 			for i := range replica.Incarnation(12) {
 				r.Go(func() { j.run(r.Context(), (first+i/3)%3+1, 10*time.Second) })
 				time.Sleep(100 * time.Millisecond)
@@ -295,7 +295,7 @@ func TestWaitingDuringFaults(t *testing.T) {
 		simulate(t, 5, func(r *replicas) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			r.loss = random.IntN(20)
-			j := newJobs(r, 1+random.IntN(3), usageTTL+renewalInterval)
+			j := newJobs(r, 1+random.IntN(3), countsTTL+renewalInterval)
 			for i := range replica.Incarnation(25) {
 				r.Go(func() {
 					for r.Context().Err() == nil {

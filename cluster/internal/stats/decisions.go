@@ -58,8 +58,8 @@ func (d *Decisions) Add(rule string, digest store.Digest, path, outcome uint8) {
 // Declare registers a rule, so that List includes it even before its first decision.
 func (d *Decisions) Declare(rule string) { d.counters(rule) }
 
-// known returns the rules with counters of their own. The map never changes.
-func (d *Decisions) known() map[string]*ruleCounters {
+// countersByRule returns the rules with counters of their own. The map never changes.
+func (d *Decisions) countersByRule() map[string]*ruleCounters {
 	if rules := d.rules.Load(); rules != nil {
 		return *rules
 	}
@@ -68,7 +68,7 @@ func (d *Decisions) known() map[string]*ruleCounters {
 
 // find returns the counters for a rule, or nil if the rule is new and there is room for it.
 func (d *Decisions) find(rule string) *ruleCounters {
-	rules := d.known()
+	rules := d.countersByRule()
 	c := rules[rule]
 	if c == nil && len(rules) == maxRules {
 		return &d.overflow
@@ -86,7 +86,7 @@ func (d *Decisions) counters(rule string) *ruleCounters {
 		return c
 	}
 	rules := map[string]*ruleCounters{rule: new(ruleCounters)}
-	maps.Copy(rules, d.known())
+	maps.Copy(rules, d.countersByRule())
 	d.rules.Store(&rules)
 	return rules[rule]
 }
@@ -95,7 +95,7 @@ func (d *Decisions) counters(rule string) *ruleCounters {
 // one count of 0.
 func (d *Decisions) List() []Count {
 	all := d.overflow.list("")
-	rules := d.known()
+	rules := d.countersByRule()
 	for _, rule := range slices.Sorted(maps.Keys(rules)) {
 		counts := rules[rule].list(rule)
 		if counts == nil {

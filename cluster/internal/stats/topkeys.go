@@ -16,9 +16,9 @@ import (
 const (
 	maxKeyBytes = 256 // longer keys are truncated
 	maxTopRules = 64
-	// cellsPerKey is how many keys a ranking tracks for each key that it lists. A higher value
+	// trackedPerListedKey is how many keys a ranking tracks for each key that it lists. A higher value
 	// makes the counts more accurate.
-	cellsPerKey = 10
+	trackedPerListedKey = 10
 )
 
 // TopKeys tracks the most used and the most denied keys for each rule name. R is the type of a
@@ -73,7 +73,7 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 		}
 		t.rules[name] = &[2]ranking[R]{{kind: Used}, {kind: Denied}}
 	}
-	t.rules[name][kind].add(digest, k, cellsPerKey*t.Size, now)
+	t.rules[name][kind].add(digest, k, trackedPerListedKey*t.Size, now)
 	for i := range t.rules[name] { // the key may have changed its plan
 		t.rules[name][i].setRule(digest, k.Rule)
 	}
@@ -81,13 +81,13 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 
 // AdjustUsed adds tokens, which may be negative, to a tracked key's count of used tokens. Like Add,
 // it never blocks.
-func (t *TopKeys[R]) Correct(name string, digest store.Digest, tokens int64) {
+func (t *TopKeys[R]) AdjustUsed(name string, digest store.Digest, tokens int64) {
 	if t.Size == 0 || !t.mu.TryLock() {
 		return
 	}
 	defer t.mu.Unlock()
 	if rankings := t.rules[name]; rankings != nil {
-		rankings[Used].correct(digest, tokens)
+		rankings[Used].adjustCount(digest, tokens)
 	}
 }
 
@@ -147,7 +147,7 @@ func (r *ranking[R]) setRule(digest store.Digest, rule R) {
 	}
 }
 
-func (r *ranking[R]) correct(digest store.Digest, n int64) {
+func (r *ranking[R]) adjustCount(digest store.Digest, n int64) {
 	i, ok := r.indexes[digest]
 	if !ok {
 		return
