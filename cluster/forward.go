@@ -251,9 +251,9 @@ func (f *forwarder) readOwnerAnswer(ex *transport.Exchange) answer {
 func (f *forwarder) readAnswer(ex *transport.Exchange) answer {
 	switch {
 	case ex.IsDecided():
-		f.node.denials.Observe(&f.request, &ex.Verdict, f.createdAt, ex.Answered, f.node.timeline.Epoch())
-		f.node.slack.Observe(&f.request, ex.Verdict, f.createdAt, ex.Answered)
-		return answerFromVerdict(ex.Verdict, ex.Answered)
+		f.node.denials.Observe(&f.request, &ex.Verdict, f.createdAt, ex.AnsweredAt, f.node.timeline.Epoch())
+		f.node.slack.Observe(&f.request, ex.Verdict, f.createdAt, ex.AnsweredAt)
+		return answerFromVerdict(ex.Verdict, ex.AnsweredAt)
 	case ex.NotOwner:
 		return answer{result: undecided}
 	}

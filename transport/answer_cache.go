@@ -23,21 +23,21 @@ import (
 // The zero value is ready for use, and safe for concurrent use. The methods wait for requests that
 // are being decided, so no caller may hold a lock that Handler.Decide needs.
 type AnswerCache struct {
-	mu     sync.Mutex
-	pairs  map[pair]*pairAnswers
-	growth atomic.Int64 // cells beyond the initial answersPerPair, summed over all pairs
+	mu         sync.Mutex
+	pairs      map[replicaPair]*pairAnswers
+	extraCells atomic.Int64 // cells beyond the initial answersPerPair, summed over all pairs
 }
 
 // replicaPair identifies an asker and the replica that it asked first. Each such pair numbers its
 // requests separately.
-type pair struct{ asker, first uint64 }
+type replicaPair struct{ asker, firstAsked uint64 }
 
 const (
 	answersPerPair = 2048 // initial number of cells, each of which holds one answer
 	pageSize       = 64   // cells per page
 	// In an overload, the cache for one pair of replicas can grow to maxAnswersPerPair answers. All
 	// pairs together can grow by maxExtraCells answers, or 16 MB.
-	maxAnswersPerPair, maxGrowth = 1 << 15, 1 << 18
+	maxAnswersPerPair, maxExtraCells = 1 << 15, 1 << 18
 
 	// maxPairs bounds the pairs of replicas in an AnswerCache, and so its memory, to 128 MB.
 	maxPairs = 1024
@@ -51,14 +51,14 @@ const (
 // pairAnswers is a ring buffer of the latest answers to the requests from one replica to another.
 // The answer to a request is stored at index ID.Counter % size().
 type pairAnswers struct {
-	lastUsed clock.Instant // guarded by AnswerCache.mu
-	growth   atomic.Int64  // cells beyond the initial answersPerPair
+	lastUsed   clock.Instant // guarded by AnswerCache.mu
+	extraCells atomic.Int64  // cells beyond the initial answersPerPair
 
 	mu    sync.Mutex
 	pages []*[pageSize]cachedAnswer // each page is allocated on first use
-	// evictedRefund is the highest counter of a refund request whose answer was evicted. Refunds
+	// maxEvictedRefundCounter is the highest counter of a refund request whose answer was evicted. Refunds
 	// that arrived in a report are ignored.
-	evictedRefund uint64
+	maxEvictedRefundCounter uint64
 }
 
 // cachedAnswer is the answer to one request.
@@ -67,19 +67,19 @@ type cachedAnswer struct {
 	// tokens is how many of the request's tokens a later report must not charge: those already
 	// charged, or waived by Cancel. It is negative for a refund.
 	tokens    int64
-	decided   clock.Instant
+	decidedAt clock.Instant
 	answer    encodedAnswer
 	partition uint16
 }
 
 // lock locks and returns the answers of a pair. The caller must unlock their mu.
-func (a *AnswerCache) lock(p pair, now clock.Instant) *pairAnswers {
+func (a *AnswerCache) lock(p replicaPair, now clock.Instant) *pairAnswers {
 	pa := a.answersOf(p, now)
 	pa.mu.Lock()
 	return pa
 }
 
-func (a *AnswerCache) answersOf(p pair, now clock.Instant) *pairAnswers {
+func (a *AnswerCache) answersOf(p replicaPair, now clock.Instant) *pairAnswers {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	pa := a.pairs[p]
@@ -96,9 +96,9 @@ func (a *AnswerCache) answersOf(p pair, now clock.Instant) *pairAnswers {
 // a.mu is held.
 func (a *AnswerCache) evict(now clock.Instant) {
 	if a.pairs == nil {
-		a.pairs = make(map[pair]*pairAnswers)
+		a.pairs = make(map[replicaPair]*pairAnswers)
 	}
-	var oldest pair
+	var oldest replicaPair
 	used := clock.Never
 	for p, pa := range a.pairs {
 		if now.Sub(pa.lastUsed) > MaxReportDelay {
@@ -113,8 +113,8 @@ func (a *AnswerCache) evict(now clock.Instant) {
 }
 
 // drop forgets the answers of a pair. a.mu is held.
-func (a *AnswerCache) drop(p pair) {
-	a.growth.Add(-a.pairs[p].growth.Load())
+func (a *AnswerCache) drop(p replicaPair) {
+	a.extraCells.Add(-a.pairs[p].extraCells.Load())
 	delete(a.pairs, p)
 }
 
@@ -126,20 +126,20 @@ func (pa *pairAnswers) size() uint64 { return uint64(len(pa.pages)) * pageSize }
 //
 // The starved A waits 10 s for B, then decides without B, and its report takes seconds too. By then
 // A has sent thousands of other requests, but B must still know that it has charged this one.
-func (a *AnswerCache) grow(pa *pairAnswers, counter uint64, timeLeft time.Duration, now clock.Instant) {
+func (a *AnswerCache) growIfNeeded(pa *pairAnswers, counter uint64, timeLeft time.Duration, now clock.Instant) {
 	if isStretched := timeLeft > time.Second; !isStretched {
 		return
 	}
 	const timeoutsUntilReport = 6
 	evicted, size := pa.cell(counter), int64(pa.size())
 	isDuplicate := evicted.counter%pa.size() != counter%pa.size()
-	isNeeded := !isDuplicate && evicted.tokens != 0 && now.Sub(evicted.decided) < timeoutsUntilReport*timeLeft
-	fits := size < maxAnswersPerPair && a.growth.Load()+size <= maxGrowth
+	isNeeded := !isDuplicate && evicted.tokens != 0 && now.Sub(evicted.decidedAt) < timeoutsUntilReport*timeLeft
+	fits := size < maxAnswersPerPair && a.extraCells.Load()+size <= maxExtraCells
 	if !isNeeded || !fits {
 		return
 	}
-	a.growth.Add(size)
-	pa.growth.Add(size)
+	a.extraCells.Add(size)
+	pa.extraCells.Add(size)
 	// Copy all answers into the new half, to keep the evidence of evictions. Suppose that request
 	// 4097 has evicted 2049, whose cell is now in the new half. If that cell were empty, a late
 	// report about 2049 would conclude that the request never arrived.
@@ -176,10 +176,10 @@ func (pa *pairAnswers) remember(cached *cachedAnswer) {
 	}
 }
 
-// recordEviction updates evictedRefund. Call it before overwriting cached. pa.mu is held.
+// recordEviction updates maxEvictedRefundCounter. Call it before overwriting cached. pa.mu is held.
 func (pa *pairAnswers) recordEviction(cached *cachedAnswer) {
 	if isRefundRequest := cached.tokens < 0 && !cached.answer.isDegraded(); isRefundRequest {
-		pa.evictedRefund = max(pa.evictedRefund, cached.counter)
+		pa.maxEvictedRefundCounter = max(pa.maxEvictedRefundCounter, cached.counter)
 	}
 }
 
@@ -204,15 +204,15 @@ func (pa *pairAnswers) cell(counter uint64) *cachedAnswer {
 //
 // ok is false if the answer was already evicted.
 func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock.Instant) (charge limit.Receipt, ok bool) {
-	pa := a.lock(pair{id.Asker, id.First}, now)
+	pa := a.lock(replicaPair{id.Asker, id.First}, now)
 	defer pa.mu.Unlock()
 	known := pa.cell(id.Counter)
 	if known.counter > id.Counter {
 		return charge, false
 	}
 	if known.counter == id.Counter {
-		charged, delay := known.answer.charge()
-		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decided.Add(delay)), IsTurn: delay > 0}
+		charged, delay := known.answer.charged()
+		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decidedAt.Add(delay)), IsTurn: delay > 0}
 		// Mark the age as inexact if a standby admitted the request: known.decided is then only
 		// when its report arrived. Taken as exact, that time could put the refund into the wrong
 		// window.
@@ -220,23 +220,23 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	}
 	missing := max(0, kept-charge.Tokens)
 	pa.recordEviction(known)
-	*known = cachedAnswer{counter: id.Counter, tokens: tokens - missing, decided: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
+	*known = cachedAnswer{counter: id.Counter, tokens: tokens - missing, decidedAt: now, answer: encodedAnswer{statusLate}, partition: uint16(partition)}
 	return charge, true
 }
 
 // MayHaveForgottenRefund reports whether a request may have been a refund that this replica
 // applied, and whose answer it has since evicted.
 func (a *AnswerCache) MayHaveForgottenRefund(id ID, now clock.Instant) bool {
-	pa := a.lock(pair{id.Asker, id.First}, now)
+	pa := a.lock(replicaPair{id.Asker, id.First}, now)
 	defer pa.mu.Unlock()
-	return id.Counter <= pa.evictedRefund && pa.find(id.Counter) == nil
+	return id.Counter <= pa.maxEvictedRefundCounter && pa.find(id.Counter) == nil
 }
 
 // Find returns the tokens that a request was charged, 0 if the request was denied. known is
 // false if no answer to the request is remembered.
 func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 	a.mu.Lock()
-	pa := a.pairs[pair{id.Asker, id.First}]
+	pa := a.pairs[replicaPair{id.Asker, id.First}]
 	a.mu.Unlock()
 	if pa == nil {
 		return 0, false
@@ -252,9 +252,9 @@ func (a *AnswerCache) Find(id ID) (tokens int64, known bool) {
 // Remember caches the answer to a request that was decided or charged outside of the Server. It
 // returns the earlier charge of the request, or 0. From now on the Server repeats the answer.
 func (a *AnswerCache) Remember(id ID, partition int, tokens int64, v *store.Verdict, now clock.Instant) (earlier int64) {
-	cached := cachedAnswer{counter: id.Counter, tokens: tokens, decided: now, partition: uint16(partition)}
+	cached := cachedAnswer{counter: id.Counter, tokens: tokens, decidedAt: now, partition: uint16(partition)}
 	cached.answer.encode(&Answer{Verdict: *v})
-	pa := a.lock(pair{id.Asker, id.First}, now)
+	pa := a.lock(replicaPair{id.Asker, id.First}, now)
 	defer pa.mu.Unlock()
 	if known := pa.find(id.Counter); known != nil {
 		earlier = known.tokens
@@ -273,7 +273,7 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	if id == (ID{}) {
 		return decide()
 	}
-	pa := a.lock(pair{id.Asker, id.First}, now)
+	pa := a.lock(replicaPair{id.Asker, id.First}, now)
 	defer pa.mu.Unlock()
 	ex := Exchange{Request: *r}
 	if known := pa.find(id.Counter); known != nil {
@@ -285,7 +285,7 @@ func (a *AnswerCache) Once(id ID, r *store.Request, now clock.Instant, v *store.
 	if !decide() {
 		return false
 	}
-	decided := cachedAnswer{counter: id.Counter, tokens: v.Charged, decided: now, partition: uint16(r.Digest.Partition())}
+	decided := cachedAnswer{counter: id.Counter, tokens: v.Charged, decidedAt: now, partition: uint16(r.Digest.Partition())}
 	decided.answer.encode(&Answer{Verdict: *v})
 	pa.remember(&decided)
 	return true
@@ -304,8 +304,8 @@ func (a *AnswerCache) Append(b []byte, partition int, now clock.Instant) []byte 
 				break
 			}
 			list.Answers = append(list.Answers, &pb.CachedAnswer{
-				Id:     &pb.RequestID{Asker: p.asker, First: p.first, Counter: cached.counter},
-				Tokens: cached.tokens, Decided: int64(cached.decided.Sub(now)), Answer: cached.answer[:], FrameVersion: Oldest,
+				Id:     &pb.RequestID{Asker: p.asker, First: p.firstAsked, Counter: cached.counter},
+				Tokens: cached.tokens, Decided: int64(cached.decidedAt.Sub(now)), Answer: cached.answer[:], FrameVersion: Oldest,
 			})
 		}
 	}
@@ -328,7 +328,7 @@ func (pa *pairAnswers) forPartition(partition int, now clock.Instant) (answers [
 			if isDuplicate := cached.counter%pa.size()/pageSize != uint64(number); isDuplicate {
 				continue // growIfNeeded copied this answer into both halves
 			}
-			if now <= cached.decided.Add(MaxReportDelay) {
+			if now <= cached.decidedAt.Add(MaxReportDelay) {
 				answers = append(answers, *cached)
 			}
 		}
@@ -346,12 +346,12 @@ func (a *AnswerCache) Merge(partition int, b []byte, now clock.Instant) error {
 			skipped.Add(fmt.Errorf("transport: a remembered answer has version %d, but this release reads up to %d", w.FrameVersion, Latest))
 			continue
 		}
-		cached := cachedAnswer{counter: w.Id.GetCounter(), tokens: w.Tokens, decided: now.Add(time.Duration(w.Decided)), partition: uint16(partition)}
+		cached := cachedAnswer{counter: w.Id.GetCounter(), tokens: w.Tokens, decidedAt: now.Add(time.Duration(w.Decided)), partition: uint16(partition)}
 		copy(cached.answer[:], w.Answer)
 		// Mark the pair as used at the time of the decision, not of the transfer. Otherwise the
 		// pair of a replica that has left would look fresh after every transfer, and wouldn't be
 		// evicted.
-		pa := a.lock(pair{w.Id.GetAsker(), w.Id.GetFirst()}, min(cached.decided, now))
+		pa := a.lock(replicaPair{w.Id.GetAsker(), w.Id.GetFirst()}, min(cached.decidedAt, now))
 		pa.remember(&cached)
 		pa.mu.Unlock()
 	}

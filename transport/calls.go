@@ -22,8 +22,8 @@ const maxCallBytes = 64 << 20
 var errTooBig = errors.New("transport: call too big")
 
 const (
-	callHeader   = 3 // version, kind of the frame, kind of the call
-	maxCallFrame = envelopeBytes + callHeader + maxCallBytes
+	callHeaderBytes = 3 // version, kind of the frame, kind of the call
+	maxCallFrame    = envelopeBytes + callHeaderBytes + maxCallBytes
 
 	// The connection for calls closes after callsIdleTimeout without use. Dialing it may take up to
 	// callsDialTimeout, even if the call gives up sooner.
@@ -37,7 +37,7 @@ const (
 )
 
 func callFrame(version, frameKind, kind uint8, payload []byte) *message {
-	b := make([]byte, envelopeBytes+callHeader, envelopeBytes+callHeader+len(payload))
+	b := make([]byte, envelopeBytes+callHeaderBytes, envelopeBytes+callHeaderBytes+len(payload))
 	b[envelopeBytes+2] = kind
 	b = append(b, payload...)
 	seal(b, version, frameKind)
@@ -45,11 +45,11 @@ func callFrame(version, frameKind, kind uint8, payload []byte) *message {
 }
 
 func readCall(b []byte, frameKind uint8) (version, kind uint8, payload []byte, err error) {
-	f, err := unseal(b, frameKind, callHeader)
+	f, err := unseal(b, frameKind, callHeaderBytes)
 	if err != nil {
 		return 0, 0, nil, err
 	}
-	return f[0], f[2], f[callHeader:], nil
+	return f[0], f[2], f[callHeaderBytes:], nil
 }
 
 // Call sends a payload of the given kind (CallKind in shoal.proto) to the peer's Handler and
@@ -66,7 +66,7 @@ func (p *Peer) Call(ctx context.Context, kind uint8, payload []byte) ([]byte, er
 	if err := ctx.Err(); err != nil {
 		return nil, p.callError(ctx, err)
 	}
-	conn, err := p.callsConn()
+	conn, err := p.ensureCallConn()
 	if err != nil {
 		return nil, err
 	}
@@ -168,33 +168,33 @@ func (s *callStream) call(version, kind uint8, payload []byte) (answer mem.Buffe
 	return m.in, isSent, err
 }
 
-// callsConn returns the connection for calls.
-func (p *Peer) callsConn() (*connection, error) {
+// ensureCallConn returns the connection for calls.
+func (p *Peer) ensureCallConn() (*connection, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.refusal == ErrClosed:
 		return nil, ErrClosed
-	case p.calls == nil:
+	case p.callConn == nil:
 		idle := callsIdleTimeout
 		if p.config.IsDistant {
 			idle = 0
 		}
-		p.calls = p.newConn(callsDialTimeout, idle, maxCallFrame)
+		p.callConn = p.newConn(callsDialTimeout, idle, maxCallFrame)
 	}
-	return p.calls, nil
+	return p.callConn, nil
 }
 
-// openCalls opens the connection for calls in the background.
-func (p *Peer) openCalls() {
-	if conn, err := p.callsConn(); err == nil {
+// openCallConn opens the connection for calls in the background.
+func (p *Peer) openCallConn() {
+	if conn, err := p.ensureCallConn(); err == nil {
 		conn.Connect()
 	}
 }
 
 // callError converts a gRPC error to one of the errors that Call documents.
 func (p *Peer) callError(ctx context.Context, err error) error {
-	why := reason(err)
+	why := errorText(err)
 	switch code := status.Code(err); {
 	case code == codes.DeadlineExceeded || errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 		return fmt.Errorf("%w: %s", ErrDeadline, why)

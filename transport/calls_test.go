@@ -72,7 +72,7 @@ func TestCallsShareAStream(t *testing.T) {
 			t.Error("an unused stream stays open")
 		}
 		call()
-		_ = (*peer.calls.socket.Load()).Close()
+		_ = (*peer.callConn.socket.Load()).Close()
 		time.Sleep(time.Second)
 		call()
 	})

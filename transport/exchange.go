@@ -38,7 +38,7 @@ type Exchange struct {
 	// owner has failed. Only the Server sets it.
 	NoRelay bool
 	Answer
-	Answered clock.Instant // when the Answer arrived, according to PeerConfig.Now
+	AnsweredAt clock.Instant // when the Answer arrived, according to PeerConfig.Now
 
 	pending bool               // a Peer owns the Exchange, and will send the answer to done
 	done    chan encodedAnswer // buffered, so a peer never blocks

@@ -13,10 +13,10 @@ import (
 // requests with one frame of answers. That frame doesn't wait for requests that the server relays
 // to an owner: their answers follow, each in a frame of its own.
 const (
-	answersHeader = 5  // version, kind, count u16, isReply u8
-	answerBytes   = 44 // number of the request u64, encodedAnswer
+	answersHeaderBytes = 5  // version, kind, count u16, isReply u8
+	answerBytes        = 44 // number of the request u64, encodedAnswer
 
-	answersStart = envelopeBytes + answersHeader
+	answersStart = envelopeBytes + answersHeaderBytes
 )
 
 // encodedAnswer is an answer in a frame: status, limit, allowed, flags, remaining i64,
@@ -82,7 +82,7 @@ func (e *encodedAnswer) decode(ex *Exchange) error {
 
 // charged returns the tokens that the request was charged, and the verdict's Delay. Both are 0
 // unless the request was allowed.
-func (e *encodedAnswer) charge() (tokens int64, delay time.Duration) {
+func (e *encodedAnswer) charged() (tokens int64, delay time.Duration) {
 	if isAllowed := e[0] == statusDecided && e[2] != 0; !isAllowed {
 		return 0, 0
 	}
@@ -114,11 +114,11 @@ type numberedAnswer struct {
 
 // readAnswers appends the records of a frame to answers.
 func readAnswers(answers []numberedAnswer, b []byte) (_ []numberedAnswer, isReply bool, err error) {
-	f, err := unseal(b, kindAnswers, answersHeader)
+	f, err := unseal(b, kindAnswers, answersHeaderBytes)
 	if err != nil {
 		return nil, false, err
 	}
-	records := f[answersHeader:]
+	records := f[answersHeaderBytes:]
 	if count := int(binary.BigEndian.Uint16(f[2:])); len(records) != count*answerBytes {
 		return nil, false, malformed("%d answers in %d bytes", count, len(records))
 	}

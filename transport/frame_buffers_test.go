@@ -46,7 +46,7 @@ func TestOnlyBusyProcessesPadTheirFrames(t *testing.T) {
 			s.lag.Record(delay)
 			s.ask(p, 1, time.Second)
 			for name, bytes := range map[string]int64{"request": written.Load(), "answer": read.Load()} {
-				if isPadded := bytes >= flushBytes; isPadded != wantPadding {
+				if isPadded := bytes >= minFlushBytes; isPadded != wantPadding {
 					s.Errorf("with a delay of %v, the %s has %d bytes", delay, name, bytes)
 				}
 			}

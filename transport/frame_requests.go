@@ -16,10 +16,10 @@ import (
 // under another number or to another replica, has 2^32 tokens or more, or has a receipt, a wait or
 // a block.
 const (
-	requestsHeader = 12 // version, kind, count u16, time of sending i64
-	requestBytes   = 40 // digest 16, expiry i64, number u64, tokens u32, rule u16, operation, flags
-	ruleHeader     = 2  // length u16
-	detailsBytes   = 64 // ID 24, tokens i64, receipt 16, MaxWait i64, BlockFor i64
+	requestsHeaderBytes = 12 // version, kind, count u16, time of sending i64
+	requestBytes        = 40 // digest 16, expiry i64, number u64, tokens u32, rule u16, operation, flags
+	ruleHeaderBytes     = 2  // length u16
+	detailsBytes        = 64 // ID 24, tokens i64, receipt 16, MaxWait i64, BlockFor i64
 
 	flagDetails  = 1 << 0
 	flagHedged   = 1 << 1
@@ -30,12 +30,12 @@ const (
 
 // A frame is full when it reaches any of these limits.
 const (
-	maxRequests    = 1000
-	maxRules       = 64
-	fullFrameBytes = 40 << 10
+	maxFrameRequests = 1000
+	maxFrameRules    = 64
+	fullFrameBytes   = 40 << 10
 )
 
-const maxRequestBytes = requestBytes + ruleHeader + limit.MaxRuleBytes + detailsBytes
+const maxRequestBytes = requestBytes + ruleHeaderBytes + limit.MaxRuleBytes + detailsBytes
 
 // maxTimeLeft caps the time until a request expires, so that sums of times can't overflow.
 const maxTimeLeft = time.Hour
@@ -49,19 +49,19 @@ type requestFrame struct {
 }
 
 func newRequestFrame() *requestFrame {
-	return &requestFrame{buf: newBuffer(envelopeBytes + requestsHeader)}
+	return &requestFrame{buf: newBuffer(envelopeBytes + requestsHeaderBytes)}
 }
 
 // add appends a request, and reports whether the frame had room. The caller sets needsID if the
 // receiver can't derive the request's ID from its number.
-func (f *requestFrame) add(w waiter, hasID bool) bool {
+func (f *requestFrame) add(w waiter, needsID bool) bool {
 	ex := w.exchange
-	rule := f.indexOf(ex.Request.Rule)
-	if f.count == maxRequests || rule == maxRules || len(*f.buf) >= fullFrameBytes {
+	rule := f.ruleIndex(ex.Request.Rule)
+	if f.count == maxFrameRequests || rule == maxFrameRules || len(*f.buf) >= fullFrameBytes {
 		return false
 	}
 	r := &ex.Request
-	hasDetails := hasID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0 || r.BlockFor != 0
+	hasDetails := needsID || uint64(r.Tokens) > math.MaxUint32 || r.Receipt != (limit.Receipt{}) || r.MaxWait != 0 || r.BlockFor != 0
 	flags := flagIf(hasDetails, flagDetails) | flagIf(ex.Hedged, flagHedged) |
 		flagIf(r.AtMost, flagAtMost) | flagIf(r.Receipt.IsTurn, flagTurn)
 	f.buf = growBuffer(f.buf, maxRequestBytes)
@@ -87,9 +87,9 @@ func (f *requestFrame) add(w waiter, hasID bool) bool {
 	return true
 }
 
-// indexOf returns the index of r in f.rules, or len(f.rules) if r is new. Most frames have one
+// ruleIndex returns the index of r in f.rules, or len(f.rules) if r is new. Most frames have one
 // rule.
-func (f *requestFrame) indexOf(r *limit.Rule) int {
+func (f *requestFrame) ruleIndex(r *limit.Rule) int {
 	for i, known := range f.rules {
 		if known == r || known.Encoded == r.Encoded {
 			return i
@@ -117,13 +117,13 @@ func (f *requestFrame) seal(version uint8, now clock.Instant) {
 // requestReader reads the frames of requests of one stream.
 type requestReader struct {
 	asker, receiver uint64 // incarnations
-	decoded         ruleCache
+	ruleCache       ruleCache
 
-	count   int           // requests that are left in the frame
-	version uint8         // version of the current frame
-	sent    clock.Instant // when the frame was sent, on the asker's clock
-	rest    []byte        // unread part of the frame
-	rules   []*limit.Rule
+	remaining int           // requests that are left in the frame
+	version   uint8         // version of the current frame
+	sentAt    clock.Instant // when the frame was sent, on the asker's clock
+	rest      []byte        // unread part of the frame
+	rules     []*limit.Rule
 	// skipped collects the errors of the rules in this frame that couldn't be decoded. Their
 	// elements in rules are nil.
 	skipped unreadable.Items
@@ -131,16 +131,16 @@ type requestReader struct {
 
 // readHeader reads the header of a frame.
 func (r *requestReader) readHeader(b []byte) error {
-	f, err := unseal(b, kindRequests, requestsHeader)
+	f, err := unseal(b, kindRequests, requestsHeaderBytes)
 	if err != nil {
 		return err
 	}
-	r.count = int(binary.BigEndian.Uint16(f[2:]))
+	r.remaining = int(binary.BigEndian.Uint16(f[2:]))
 	r.version = f[0]
-	r.sent = clock.Instant(binary.BigEndian.Uint64(f[4:]))
-	r.rest, r.rules, r.skipped = f[requestsHeader:], r.rules[:0], unreadable.Items{}
-	if r.count > maxRequests || len(r.rest) < r.count*requestBytes {
-		return malformed("%d requests in %d bytes", r.count, len(r.rest))
+	r.sentAt = clock.Instant(binary.BigEndian.Uint64(f[4:]))
+	r.rest, r.rules, r.skipped = f[requestsHeaderBytes:], r.rules[:0], unreadable.Items{}
+	if r.remaining > maxFrameRequests || len(r.rest) < r.remaining*requestBytes {
+		return malformed("%d requests in %d bytes", r.remaining, len(r.rest))
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, e
 	if err != nil {
 		return 0, 0, err
 	}
-	r.count--
+	r.remaining--
 	number = binary.BigEndian.Uint64(f[24:])
 	flags := f[39]
 	ex.Request.Digest = store.Digest{Hi: binary.BigEndian.Uint64(f[0:]), Lo: binary.BigEndian.Uint64(f[8:])}
@@ -175,7 +175,7 @@ func (r *requestReader) next(ex *Exchange) (number uint64, left time.Duration, e
 	if ex.Request.Op > store.Inspect || ex.Request.Tokens < 0 {
 		return 0, 0, malformed("operation %d with %d tokens", ex.Request.Op, ex.Request.Tokens)
 	}
-	left = clock.Instant(binary.BigEndian.Uint64(f[16:])).Sub(r.sent)
+	left = clock.Instant(binary.BigEndian.Uint64(f[16:])).Sub(r.sentAt)
 	return number, min(left, maxTimeLeft), nil
 }
 
@@ -198,7 +198,7 @@ func (r *requestReader) rule(i int) (*limit.Rule, error) {
 	if i > len(r.rules) {
 		return nil, malformed("rule %d after %d rules", i, len(r.rules))
 	}
-	header, err := r.readBytes(ruleHeader)
+	header, err := r.readBytes(ruleHeaderBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +206,7 @@ func (r *requestReader) rule(i int) (*limit.Rule, error) {
 	if err != nil {
 		return nil, err
 	}
-	rule, err := r.decoded.get(encoded)
+	rule, err := r.ruleCache.get(encoded)
 	r.skipped.Add(err) // skip only this rule, which may name a time zone that this replica lacks
 	r.rules = append(r.rules, rule)
 	return rule, nil

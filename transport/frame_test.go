@@ -76,7 +76,7 @@ func TestRequestsArriveAsSent(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 0))
 	for range 50 {
 		var rules []*limit.Rule
-		for i := range 1 + rng.IntN(maxRules) {
+		for i := range 1 + rng.IntN(maxFrameRules) {
 			rules = append(rules, testRule(t, int64(i+1)))
 		}
 		calls := make([]*Exchange, 1+rng.IntN(200))
@@ -89,8 +89,8 @@ func TestRequestsArriveAsSent(t *testing.T) {
 			t.Fatalf("%d of %d requests fit into the frame", n, len(calls))
 		}
 		r := requestReader{asker: 1, receiver: 2}
-		if err := r.readHeader(frame); err != nil || r.sent != clock.Instant(now) || r.count != len(calls) {
-			t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.count, r.sent, len(calls), now)
+		if err := r.readHeader(frame); err != nil || r.sentAt != clock.Instant(now) || r.remaining != len(calls) {
+			t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.remaining, r.sentAt, len(calls), now)
 		}
 		for i, sent := range calls {
 			var got Exchange
@@ -112,7 +112,7 @@ func TestRequestsArriveAsSent(t *testing.T) {
 
 func TestFrameOfRequestsIsBounded(t *testing.T) {
 	one := []*limit.Rule{testRule(t, 1)}
-	many := make([]*limit.Rule, 2*maxRules)
+	many := make([]*limit.Rule, 2*maxFrameRules)
 	for i := range many {
 		many[i] = testRule(t, int64(i+1))
 	}
@@ -122,11 +122,11 @@ func TestFrameOfRequestsIsBounded(t *testing.T) {
 		id    ID
 		want  int
 	}{
-		{"ordinary requests", one, ID{}, maxRequests},
+		{"ordinary requests", one, ID{}, maxFrameRequests},
 		{"requests with details", one, ID{3, 4, 5}, 394},
-		{"many rules", many, ID{}, maxRules},
+		{"many rules", many, ID{}, maxFrameRules},
 	} {
-		calls := make([]*Exchange, 2*maxRequests)
+		calls := make([]*Exchange, 2*maxFrameRequests)
 		for i := range calls {
 			calls[i] = &Exchange{Request: store.Request{Rule: tt.rules[i%len(tt.rules)]}, ID: tt.id}
 		}
@@ -205,7 +205,7 @@ func TestFramesAreProtobuf(t *testing.T) {
 func TestMalformedFrames(t *testing.T) {
 	request := func() *Exchange { return &Exchange{Request: store.Request{Rule: testRule(t, 1)}} }
 	good, _ := writeFrame([]*Exchange{request(), request()}, 1, 0)
-	record := envelopeBytes + requestsHeader
+	record := envelopeBytes + requestsHeaderBytes
 	change := func(at int, to ...byte) []byte {
 		b := bytes.Clone(good)
 		copy(b[at:], to)
@@ -223,7 +223,7 @@ func TestMalformedFrames(t *testing.T) {
 		{"empty", nil},
 		{"another field", change(0, 2<<3|2)},
 		{"a wrong length", good[:len(good)-1]},
-		{"no header", cut(len(good) - envelopeBytes - requestsHeader + 1)},
+		{"no header", cut(len(good) - envelopeBytes - requestsHeaderBytes + 1)},
 		{"another version", change(envelopeBytes, 2)},
 		{"another kind", change(envelopeBytes+1, kindAnswers)},
 		{"more requests than bytes", change(envelopeBytes+2, 0, 200)},
@@ -241,7 +241,7 @@ func TestMalformedFrames(t *testing.T) {
 	if err := readAll(good); err != nil {
 		t.Error(err)
 	}
-	if err := readAll(change(record+requestBytes+ruleHeader+9, 0xff)); err != nil {
+	if err := readAll(change(record+requestBytes+ruleHeaderBytes+9, 0xff)); err != nil {
 		t.Errorf("an unreadable rule spoils its frame: %v", err)
 	}
 }
@@ -252,7 +252,7 @@ func readAll(frame []byte) error {
 	if err := r.readHeader(frame); err != nil {
 		return err
 	}
-	for r.count > 0 {
+	for r.remaining > 0 {
 		var ex Exchange
 		if _, _, err := r.next(&ex); err != nil {
 			return err

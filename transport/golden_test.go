@@ -37,8 +37,8 @@ func TestGoldenRequests(t *testing.T) {
 	frame.seal(1, sent)
 
 	r := requestReader{asker: 1, receiver: 2}
-	if err := r.readHeader(golden.Same(t, "requests.v1.bin", *frame.buf)); err != nil || r.sent != sent || r.count != len(calls) {
-		t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.count, r.sent, len(calls), sent)
+	if err := r.readHeader(golden.Same(t, "requests.v1.bin", *frame.buf)); err != nil || r.sentAt != sent || r.remaining != len(calls) {
+		t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.remaining, r.sentAt, len(calls), sent)
 	}
 	for i, want := range calls {
 		var got Exchange

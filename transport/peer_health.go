@@ -72,7 +72,7 @@ func (p *Peer) Health() Health {
 // least that long before a retry, which would only add to the overload.
 func (p *Peer) Grace() time.Duration {
 	const margin = 4
-	return max(p.config.Lag.Grace(), min(margin*p.delay.Get(), lag.MaxTimeout))
+	return max(p.config.Lag.Grace(), min(margin*p.peakDelay.Get(), lag.MaxTimeout))
 }
 
 // LastAnswer returns when the peer last answered anything, however late, or 0.

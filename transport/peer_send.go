@@ -16,8 +16,8 @@ const (
 	// because larger batches cost less. None is sent while maxUnansweredBytes are in flight. That
 	// keeps a stream within the 64 KiB that gRPC accepts without blocking, and within the 2048
 	// requests that an AnswerCache remembers.
-	minBatch      = 64
-	maxUnanswered = 24 << 10
+	minBatch           = 64
+	maxUnansweredBytes = 24 << 10
 	// Up to maxUnbatched requests are sent without waiting for each other. They gain little from a
 	// batch, and may be the rules of one TakeAll, which should take a single round trip.
 	maxUnbatched = 4
@@ -36,34 +36,34 @@ func (p *Peer) enqueue(ex *Exchange, expire clock.Instant) (mustSend bool, err e
 	case p.silent:
 		return false, ErrUnavailable
 	case len(p.waiters.byNumber) == maxWaiters:
-		p.config.Meter.full.Add(1)
+		p.config.Meter.queueFull.Add(1)
 		return false, ErrFull
 	}
 	w := p.waiters.add(ex, expire)
 	if ex.ID == (ID{}) {
-		ex.ID = p.id(w.number)
+		ex.ID = p.requestID(w.number)
 	}
 	p.wakeAt(expire)
 	if p.stream != nil { // otherwise onConnect writes the request
-		p.write(w)
+		p.appendToFrame(w)
 	}
 	return p.tryStartSend(), nil
 }
 
-// id returns the ID of a request with this peer as the first receiver.
-func (p *Peer) id(number uint64) ID {
+// requestID returns the ID of a request with this peer as the first receiver.
+func (p *Peer) requestID(number uint64) ID {
 	return ID{Asker: p.config.Self, First: p.config.Incarnation, Counter: number}
 }
 
-// write writes a request into the last frame of the queue. p.mu is held.
-func (p *Peer) write(w waiter) {
+// appendToFrame writes a request into the last frame of the queue. p.mu is held.
+func (p *Peer) appendToFrame(w waiter) {
 	p.queued++
-	hasID := w.exchange.ID != p.id(w.number)
-	if n := len(p.queue); n > 0 && p.queue[n-1].add(w, hasID) {
+	needsID := w.exchange.ID != p.requestID(w.number)
+	if n := len(p.queue); n > 0 && p.queue[n-1].add(w, needsID) {
 		return
 	}
 	f := newRequestFrame()
-	f.add(w, hasID)
+	f.add(w, needsID)
 	p.queue = append(p.queue, f)
 }
 
@@ -87,7 +87,7 @@ func (p *Peer) canSend() bool {
 		return false
 	case len(p.sent) == 0:
 		return true
-	case p.unansweredBytes >= maxUnanswered:
+	case p.unansweredBytes >= maxUnansweredBytes:
 		return false
 	case p.queued >= minBatch:
 		return true

@@ -68,7 +68,7 @@ func (s *fakeStream) echo(frame []byte) []byte {
 		s.t.Error(err)
 	}
 	answers := make([]byte, answersStart)
-	for r.count > 0 {
+	for r.remaining > 0 {
 		var ex Exchange
 		number, _, err := r.next(&ex)
 		if err != nil {
@@ -182,7 +182,7 @@ func anyOrderOfEvents(s *simulation, seed uint64) {
 			})
 			stream.use(peer)
 			if n%2 == 0 {
-				peer.fail(ErrUnavailable)
+				peer.failPending(ErrUnavailable)
 				time.Sleep(5 * ms)
 			}
 		}

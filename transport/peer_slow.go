@@ -35,9 +35,9 @@ func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 
 // warnIfSlow warns if round trips have been slow for a while. It warns again only after a fast one.
 func (p *Peer) warnIfSlow() {
-	s := &p.slow
-	isSeries := s.count >= minSlowTrips && s.last.Sub(s.first) >= minSlowPeriod
-	if !isSeries || s.isLogged {
+	s := &p.slowTrips
+	isPersistent := s.count >= minSlowTrips && s.last.Sub(s.first) >= minSlowPeriod
+	if !isPersistent || s.isLogged {
 		return
 	}
 	s.isLogged = true

@@ -323,7 +323,7 @@ func TestStoppedPeerBlocksNoCaller(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		if c := peer.Health(); peer.unansweredBytes < maxUnanswered {
+		if c := peer.Health(); peer.unansweredBytes < maxUnansweredBytes {
 			t.Errorf("%+v: too few frames for this test", c)
 		}
 	})

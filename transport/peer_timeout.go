@@ -101,6 +101,6 @@ func (p *Peer) checkSilence(now clock.Instant) {
 	}
 	if !p.silent {
 		p.silent = true
-		p.config.Meter.silent.Add(1)
+		p.config.Meter.silences.Add(1)
 	}
 }

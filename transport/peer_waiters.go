@@ -14,14 +14,14 @@ type waiter struct {
 // waiters holds the waiting callers of one Peer. Each gets exactly one answer, through
 // Exchange.done. Then the Exchange belongs to the caller again.
 type waiters struct {
-	byNumber map[uint64]waiter
-	last     uint64 // the most recently assigned request number
+	byNumber   map[uint64]waiter
+	lastNumber uint64 // the most recently assigned request number
 }
 
 // add adds a waiter with the next number.
 func (w *waiters) add(ex *Exchange, expire clock.Instant) waiter {
-	w.last++
-	one := waiter{exchange: ex, expire: expire, number: w.last}
+	w.lastNumber++
+	one := waiter{exchange: ex, expire: expire, number: w.lastNumber}
 	w.byNumber[one.number] = one
 	ex.pending = true
 	return one
@@ -34,7 +34,7 @@ func (w *waiters) answer(number uint64, e encodedAnswer, now clock.Instant) {
 		return
 	}
 	delete(w.byNumber, number)
-	one.exchange.Answered = now
+	one.exchange.AnsweredAt = now
 	one.exchange.done <- e
 }
 

@@ -14,13 +14,13 @@ import (
 // serverStream answers the requests of one stream.
 type serverStream struct {
 	*Server
-	stream   grpc.ServerStream
-	reader   requestReader
-	delay    delayMeter
-	current  Exchange     // the request being decided
-	pair     pair         // the key of lockedAnswers in the AnswerCache
-	locked   *pairAnswers // the answers whose mutex this stream holds; nil between frames
-	relaying sync.WaitGroup
+	stream        grpc.ServerStream
+	reader        requestReader
+	delay         delayMeter
+	current       Exchange     // the request being decided
+	lockedPair    replicaPair  // the key of lockedAnswers in the AnswerCache
+	lockedAnswers *pairAnswers // the answers whose mutex this stream holds; nil between frames
+	relaying      sync.WaitGroup
 
 	message message // frame being sent; owned by the goroutine that set sending
 	mu      sync.Mutex
@@ -57,18 +57,18 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 		return nil, err
 	}
 	now := s.handler.Now()
-	late := s.delay.measure(s.reader.sent, now)
-	frame = newBuffer(answersStart + s.reader.count*answerBytes)
+	late := s.delay.measure(s.reader.sentAt, now)
+	frame = newBuffer(answersStart + s.reader.remaining*answerBytes)
 	answers := (*frame)[:answersStart]
-	defer s.unlock()
-	for s.reader.count > 0 {
+	defer s.unlockAnswers()
+	for s.reader.remaining > 0 {
 		number, left, err := s.reader.next(&s.current)
 		if err != nil {
 			return nil, err
 		}
 		var e encodedAnswer
 		expire := now.Add(left - late)
-		if owner := s.decide(s.lock(s.current.ID, now), &s.current, now, expire, &e); owner != nil {
+		if owner := s.decide(s.lockAnswers(s.current.ID, now), &s.current, now, expire, &e); owner != nil {
 			s.relay(owner, number, expire)
 			continue
 		}
@@ -85,19 +85,19 @@ func (s *serverStream) answer(b []byte) (frame *[]byte, err error) {
 // The lock spans both the charge and the storing of its answer. Otherwise B could charge a request
 // and hand the partition to C before the answer is stored. C would get the charge without its ID,
 // and charge a retry again.
-func (s *serverStream) lock(id ID, now clock.Instant) *pairAnswers {
-	p := pair{id.Asker, id.First}
-	if s.locked == nil || s.pair != p {
-		s.unlock()
-		s.pair, s.locked = p, s.answers.lock(p, now)
+func (s *serverStream) lockAnswers(id ID, now clock.Instant) *pairAnswers {
+	p := replicaPair{id.Asker, id.First}
+	if s.lockedAnswers == nil || s.lockedPair != p {
+		s.unlockAnswers()
+		s.lockedPair, s.lockedAnswers = p, s.answers.lock(p, now)
 	}
-	return s.locked
+	return s.lockedAnswers
 }
 
-func (s *serverStream) unlock() {
-	if s.locked != nil {
-		s.locked.mu.Unlock()
-		s.locked = nil
+func (s *serverStream) unlockAnswers() {
+	if s.lockedAnswers != nil {
+		s.lockedAnswers.mu.Unlock()
+		s.lockedAnswers = nil
 	}
 }
 
@@ -119,9 +119,9 @@ func (s *Server) decide(pa *pairAnswers, ex *Exchange, now, expire clock.Instant
 	}
 	e.encode(&ex.Answer)
 	if !ex.NotOwner {
-		s.answers.grow(pa, ex.ID.Counter, expire.Sub(now), now)
+		s.answers.growIfNeeded(pa, ex.ID.Counter, expire.Sub(now), now)
 		pa.remember(&cachedAnswer{
-			counter: ex.ID.Counter, tokens: ex.Verdict.Charged, decided: now, answer: *e,
+			counter: ex.ID.Counter, tokens: ex.Verdict.Charged, decidedAt: now, answer: *e,
 			partition: uint16(ex.Request.Digest.Partition()),
 		})
 	}
@@ -161,7 +161,7 @@ func (s *Server) askOwner(owner *Peer, ex *Exchange, expire clock.Instant) (e en
 	}
 	ex.Hedged, ex.NoRelay = true, true
 	now := s.handler.Now()
-	pa := s.answers.lock(pair{ex.ID.Asker, ex.ID.First}, now)
+	pa := s.answers.lock(replicaPair{ex.ID.Asker, ex.ID.First}, now)
 	defer pa.mu.Unlock()
 	s.decide(pa, ex, now, expire, &e)
 	return e

@@ -229,7 +229,7 @@ func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
 			if len(known) != want || len(moved.Answers) != want {
 				t.Errorf("timeout %v: %d answers are known and %d move, want %d", timeout, len(known), len(moved.Answers), want)
 			}
-			if growth := server.answers.growth.Load(); growth > answersPerPair {
+			if growth := server.answers.extraCells.Load(); growth > answersPerPair {
 				t.Errorf("timeout %v: the cache grew by %d cells, want at most %d", timeout, growth, answersPerPair)
 			}
 		})

@@ -56,9 +56,9 @@ func (p pingDelegate) AckPayload() []byte {
 	return roster.hashes().encode()
 }
 
-// spreadPeriod is the time that gossip needs to spread a change to all members. Until it has
+// gossipSpreadPeriod is the time that gossip needs to spread a change to all members. Until it has
 // passed, different views are normal.
-const spreadPeriod = 2 * time.Second
+const gossipSpreadPeriod = 2 * time.Second
 
 // NotifyPingComplete records the view hashes of the node that answered a probe, and wakes discovery
 // if they differ from ours. It may read only to.Name, because memberlist modifies the node
@@ -69,7 +69,7 @@ func (p pingDelegate) NotifyPingComplete(to *memberlist.Node, _ time.Duration, p
 	if !ok || roster == nil {
 		return
 	}
-	if p.m.config.Now().Sub(roster.publishedAt) < spreadPeriod {
+	if p.m.config.Now().Sub(roster.publishedAt) < gossipSpreadPeriod {
 		return
 	}
 	_, id, _ := port.ParseNodeName(to.Name)
@@ -96,7 +96,7 @@ var errNotMember = errors.New("cluster: the sender is not a member")
 
 // unknownSenderTimeout is how long a call from an unknown replica waits for gossip to report that
 // replica. It is short enough that a call about partitions doesn't time out first.
-const awaitViewTimeout = 900 * time.Millisecond
+const unknownSenderTimeout = 900 * time.Millisecond
 
 // Call answers a call of a member.
 //
@@ -104,7 +104,7 @@ const awaitViewTimeout = 900 * time.Millisecond
 // partitions from an unknown replica, and if A refused it, B would retry at once. So the call waits
 // a moment for gossip to catch up.
 func (h handler) Call(ctx context.Context, from uint64, kind uint8, payload []byte) ([]byte, error) {
-	limited, cancel := context.WithTimeout(ctx, awaitViewTimeout)
+	limited, cancel := context.WithTimeout(ctx, unknownSenderTimeout)
 	defer cancel()
 	sender, err := h.m.known.await(limited, replica.Incarnation(from))
 	switch {
@@ -140,7 +140,7 @@ const answerTimeout = time.Second
 // others.
 func (m *Membership) AwaitAgreement(ctx context.Context) error {
 	const minBackoff, maxBackoff = 20 * time.Millisecond, 160 * time.Millisecond
-	limited, cancel := m.config.Lag.WithTimeout(ctx, spreadPeriod)
+	limited, cancel := m.config.Lag.WithTimeout(ctx, gossipSpreadPeriod)
 	defer cancel()
 	agreed := map[replica.Incarnation]bool{}
 	unconfirmed := func(roster *Roster) []*Member {
@@ -167,7 +167,7 @@ func (m *Membership) pollViews(ctx context.Context, roster *Roster, asked []*Mem
 	defer cancel()
 	var mu sync.Mutex
 	forEachParallel(m, "asking for a view", asked, func(member *Member) {
-		if member.hasView(ctx, roster) {
+		if member.checkAgreement(ctx, roster) {
 			mu.Lock()
 			defer mu.Unlock()
 			members = append(members, member)
@@ -178,7 +178,7 @@ func (m *Membership) pollViews(ctx context.Context, roster *Roster, asked []*Mem
 
 // checkAgreement asks m whether its view matches roster. Silent members and those with AskOnly are
 // assumed to agree.
-func (m *Member) hasView(ctx context.Context, roster *Roster) bool {
+func (m *Member) checkAgreement(ctx context.Context, roster *Roster) bool {
 	if m.Peer == nil || m.AskOnly || !m.Reachable() {
 		return true
 	}

@@ -14,7 +14,7 @@ import (
 // MaybeCutOff returns the sorted addresses at which a replica may run and count separately: those
 // of lost members and missing seeds, unless nothing listens there or the member was replaced.
 func (m *Membership) MaybeCutOff() []string {
-	replaced := m.known.replaced()
+	replaced := m.known.replacedAddresses()
 	addresses := slices.DeleteFunc(slices.Concat(m.Lost(), m.MissingSeeds()), func(address string) bool {
 		return replaced[address] || m.closedPorts.has(address)
 	})
@@ -25,13 +25,13 @@ func (m *Membership) MaybeCutOff() []string {
 // Unreplaced returns the sorted addresses of the lost members that have no replacement, meaning
 // that no member has joined since they were lost.
 func (m *Membership) Unreplaced() []string {
-	replaced := m.known.replaced()
+	replaced := m.known.replacedAddresses()
 	return slices.DeleteFunc(m.Lost(), func(address string) bool { return replaced[address] })
 }
 
-// replaced reports, for the address of each former member, whether a current member joined after
+// replacedAddresses reports, for the address of each former member, whether a current member joined after
 // the former one was declared dead. It ignores replicas with AskOnly.
-func (t *memberTable) replaced() map[string]bool {
+func (t *memberTable) replacedAddresses() map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var lastJoin clock.Instant
@@ -39,10 +39,10 @@ func (t *memberTable) replaced() map[string]bool {
 	for _, known := range t.byID {
 		switch {
 		case known.askOnly:
-		case known.ended == 0:
+		case known.endedAt == 0:
 			lastJoin = max(lastJoin, known.firstSeen)
 		default:
-			lastEnd[known.address] = max(lastEnd[known.address], known.ended)
+			lastEnd[known.address] = max(lastEnd[known.address], known.endedAt)
 		}
 	}
 	replaced := map[string]bool{}
@@ -58,7 +58,7 @@ type closedPorts struct{ addresses sync.Map }
 
 // record adds address to the set if its join was refused, and otherwise removes it.
 func (c *closedPorts) record(address string, err error) {
-	if err != nil && errors.Is(classify(err), errRefused) {
+	if err != nil && errors.Is(classifyJoinError(err), errRefused) {
 		c.addresses.Store(address, true)
 	} else {
 		c.addresses.Delete(address)

@@ -39,7 +39,7 @@ type discovery struct {
 	m               *Membership
 	joined          bool            // a search has reached another replica
 	unloggedReasons []error         // the reasons that warnIfAlone has not logged yet
-	tried           map[string]bool // seeds tried since the replica last had a cluster
+	triedSeeds      map[string]bool // seeds tried since the replica last had a cluster
 
 	wasRejected bool // most seeds rejected this replica in the last search
 
@@ -52,7 +52,7 @@ type discovery struct {
 
 // discover searches for missing replicas until Close.
 func (m *Membership) discover() {
-	d := &discovery{m: m, tried: map[string]bool{}, unloggedReasons: []error{errForeignSeed, errRefused, errSilentSeed, errNoAddress}}
+	d := &discovery{m: m, triedSeeds: map[string]bool{}, unloggedReasons: []error{errForeignSeed, errRefused, errSilentSeed, errNoAddress}}
 	interval := minSearchInterval
 	for m.ctx.Err() == nil {
 		complete := d.search()
@@ -106,7 +106,7 @@ func (d *discovery) search() (complete bool) {
 	}
 	missing := slices.DeleteFunc(slices.Clone(seeds), func(address string) bool { return alive[address] })
 	d.m.closedPorts.prune(missing, lost)
-	disagreeing := d.disagreeing()
+	disagreeing := d.disagreeingAddresses()
 	chosen, leavesOut := d.addUntriedSeeds(chooseJoinTargets(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
 	joinErrs = append(joinErrs, d.join(d.m.seeds.possibleRejecters())...)
@@ -134,15 +134,15 @@ func (d *discovery) search() (complete bool) {
 // from the running cluster. So its second search tries all the rest.
 func (d *discovery) addUntriedSeeds(chosen, seeds []string) (_ []string, leavesOut bool) {
 	if hasCluster := len(d.m.known.members()) > 1 && d.m.Formed(); hasCluster {
-		clear(d.tried)
+		clear(d.triedSeeds)
 		return chosen, false
 	}
-	isFirstTry := len(d.tried) == 0
-	if len(d.tried) > maxSeeds { // Discover may keep returning new addresses
-		maps.DeleteFunc(d.tried, func(seed string, _ bool) bool { return !slices.Contains(seeds, seed) })
+	isFirstTry := len(d.triedSeeds) == 0
+	if len(d.triedSeeds) > maxSeeds { // Discover may keep returning new addresses
+		maps.DeleteFunc(d.triedSeeds, func(seed string, _ bool) bool { return !slices.Contains(seeds, seed) })
 	}
 	for _, seed := range seeds {
-		if d.tried[seed] {
+		if d.triedSeeds[seed] {
 			continue
 		}
 		if !slices.Contains(chosen, seed) {
@@ -152,7 +152,7 @@ func (d *discovery) addUntriedSeeds(chosen, seeds []string) (_ []string, leavesO
 			}
 			chosen = append(chosen, seed)
 		}
-		d.tried[seed] = true
+		d.triedSeeds[seed] = true
 		d.m.triedAllSeeds.Store(false) // search sets it again after the joins
 	}
 	return chosen, leavesOut
@@ -191,9 +191,9 @@ func sample(addresses []string, n int) (some []string) {
 	return some
 }
 
-// disagreeing returns the gossip addresses of members with a different view. One of the two
+// disagreeingAddresses returns the gossip addresses of members with a different view. One of the two
 // replicas missed an update, and a join exchanges their full gossip state.
-func (d *discovery) disagreeing() (join []string) {
+func (d *discovery) disagreeingAddresses() (join []string) {
 	roster := d.m.Roster()
 	for _, member := range roster.Members {
 		if member.Reachable() && !roster.Agrees(member) {

@@ -15,9 +15,9 @@ var (
 	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
-// classify maps the error of a join to one of the reasons above. It matches the error's text,
+// classifyJoinError maps the error of a join to one of the reasons above. It matches the error's text,
 // because memberlist doesn't wrap errors.
-func classify(err error) error {
+func classifyJoinError(err error) error {
 	says := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {
 	case says("timeout"), says("deadline exceeded"):
@@ -35,7 +35,7 @@ func classify(err error) error {
 // addresses.
 func explainSearchFailure(addresses []string, lookupErr error, joinErrs []error) error {
 	for _, reason := range []error{errForeignSeed, errRefused, errSilentSeed} {
-		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classify(err) == reason }); i >= 0 {
+		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classifyJoinError(err) == reason }); i >= 0 {
 			return fmt.Errorf("%w (%w)", reason, joinErrs[i])
 		}
 	}

@@ -60,13 +60,13 @@ func (s *seedAnswers) record(address string, err error, now clock.Instant) {
 	switch {
 	case err == nil:
 		answer = accepts
-	case errors.Is(classify(err), errForeignSeed):
+	case errors.Is(classifyJoinError(err), errForeignSeed):
 		answer = rejects
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last, isSeed := s.byAddress[address]
-	isSilent := err != nil && errors.Is(classify(err), errSilentSeed)
+	isSilent := err != nil && errors.Is(classifyJoinError(err), errSilentSeed)
 	stillRejects := isSilent && last.answer == rejects && now.Sub(last.time) < rejectionTTL
 	if isSeed && !stillRejects {
 		s.byAddress[address] = seedState{answer, now}

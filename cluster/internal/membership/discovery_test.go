@@ -133,7 +133,7 @@ func TestSeedsAreBounded(t *testing.T) {
 		}
 		return found, nil
 	}
-	d := &discovery{m: m, tried: map[string]bool{}}
+	d := &discovery{m: m, triedSeeds: map[string]bool{}}
 	for range 5 {
 		seeds, err := m.findSeeds(t.Context())
 		if len(seeds) != maxSeeds || err != nil {
@@ -141,7 +141,7 @@ func TestSeedsAreBounded(t *testing.T) {
 		}
 		d.addUntriedSeeds(seeds[:1:1], seeds)
 	}
-	if len(d.tried) > 2*maxSeeds {
-		t.Errorf("%d seeds are remembered, want at most %d", len(d.tried), 2*maxSeeds)
+	if len(d.triedSeeds) > 2*maxSeeds {
+		t.Errorf("%d seeds are remembered, want at most %d", len(d.triedSeeds), 2*maxSeeds)
 	}
 }

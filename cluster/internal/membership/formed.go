@@ -67,7 +67,7 @@ func (m *Membership) hasSearchedEnough() bool {
 // isRosterCurrent reports whether the roster includes all members that gossip knows.
 func (m *Membership) isRosterCurrent() bool {
 	roster := m.Roster()
-	return !slices.ContainsFunc(newest(m.known.members()), func(member *Member) bool { return roster.byID[member.ID] == nil })
+	return !slices.ContainsFunc(newestPerName(m.known.members()), func(member *Member) bool { return roster.byID[member.ID] == nil })
 }
 
 // isLeaving reports whether the roster shows the local replica as leaving.

@@ -92,7 +92,7 @@ func (m *Membership) gossipConfig() *memberlist.Config {
 // updateMetadata changes the metadata of the local replica and gossips the change.
 func (m *Membership) updateMetadata(change func(*metadata)) {
 	m.metadataLock <- struct{}{}
-	m.known.changeOwn(change)
+	m.known.updateOwnMetadata(change)
 	_ = m.gossip.UpdateNode(time.Nanosecond) // only queues the update, so a timeout is expected
 	<-m.metadataLock
 }

@@ -38,8 +38,8 @@ type memberTable struct {
 type memberState struct {
 	metadata
 	name       string
-	node       string        // the name in memberlist
-	ended      clock.Instant // when gossip reported it dead or left; 0 while it is alive
+	nodeName   string        // the name in memberlist
+	endedAt    clock.Instant // when gossip reported it dead or left; 0 while it is alive
 	firstSeen  clock.Instant // when gossip first reported the incarnation
 	isAbsent   bool          // failed the roll call, although gossip considers it alive
 	wasRemoved bool          // was dropped from the local roster at least once
@@ -49,7 +49,7 @@ type memberState struct {
 func (s memberState) member(id replica.Incarnation) *Member {
 	return &Member{
 		Name: s.name, ID: id, Address: s.address, Leaving: s.leaving, Zone: s.zone, AskOnly: s.askOnly,
-		generation: s.generation, version: s.version, firstSeen: s.firstSeen,
+		generation: s.generation, frameVersion: s.version, firstSeen: s.firstSeen,
 	}
 }
 
@@ -63,7 +63,7 @@ func (t *memberTable) members() (members []*Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, known := range t.byID {
-		if known.ended == 0 && !known.isAbsent && known.fingerprint == t.own.fingerprint {
+		if known.endedAt == 0 && !known.isAbsent && known.fingerprint == t.own.fingerprint {
 			members = append(members, known.member(id))
 		}
 	}
@@ -78,7 +78,7 @@ func (t *memberTable) oldest() metadata {
 	oldest := t.own
 	for _, known := range t.byID {
 		isOlder := cmp.Or(cmp.Compare(known.generation, oldest.generation), cmp.Compare(known.fingerprint, oldest.fingerprint)) < 0
-		if known.ended == 0 && isOlder {
+		if known.endedAt == 0 && isOlder {
 			oldest = known.metadata
 		}
 	}
@@ -92,9 +92,9 @@ func (t *memberTable) addresses() (alive, lost map[string]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, known := range t.byID {
-		if known.ended == 0 {
+		if known.endedAt == 0 {
 			alive[known.address] = true
-		} else if !known.leaving && !known.askOnly && t.now().Sub(known.ended) <= formerMemberTTL {
+		} else if !known.leaving && !known.askOnly && t.now().Sub(known.endedAt) <= formerMemberTTL {
 			lost[known.address] = true
 		}
 	}
@@ -109,7 +109,7 @@ func (t *memberTable) holders(self replica.Incarnation) map[replica.Incarnation]
 	defer t.mu.Unlock()
 	holders := maps.Clone(t.byID)
 	maps.DeleteFunc(holders, func(id replica.Incarnation, s memberState) bool {
-		return id == self || s.ended != 0 || s.askOnly || s.fingerprint != t.own.fingerprint
+		return id == self || s.endedAt != 0 || s.askOnly || s.fingerprint != t.own.fingerprint
 	})
 	return holders
 }
@@ -120,7 +120,7 @@ func (t *memberTable) countAliveSince(since clock.Instant) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, known := range t.byID {
-		if known.ended == 0 || known.ended >= since {
+		if known.endedAt == 0 || known.endedAt >= since {
 			n++
 		}
 	}
@@ -191,7 +191,7 @@ func (t *memberTable) await(ctx context.Context, id replica.Incarnation) (member
 	}
 }
 
-func (t *memberTable) changeOwn(change func(*metadata)) {
+func (t *memberTable) updateOwnMetadata(change func(*metadata)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	change(&t.own)
@@ -225,7 +225,7 @@ func (t *memberTable) NotifyJoin(n *memberlist.Node) {
 	now := t.now()
 	t.mu.Lock()
 	before := t.byID[replica.Incarnation(id)]
-	t.byID[replica.Incarnation(id)] = memberState{metadata: data, name: name, node: n.Name, firstSeen: cmp.Or(before.firstSeen, now), wasRemoved: before.wasRemoved}
+	t.byID[replica.Incarnation(id)] = memberState{metadata: data, name: name, nodeName: n.Name, firstSeen: cmp.Or(before.firstSeen, now), wasRemoved: before.wasRemoved}
 	close(t.added)
 	t.added = make(chan struct{})
 	t.mu.Unlock()
@@ -246,10 +246,10 @@ func (t *memberTable) NotifyLeave(n *memberlist.Node) {
 	if !ok {
 		return
 	}
-	known.ended = max(now, 1)
+	known.endedAt = max(now, 1)
 	t.byID[id] = known
 	maps.DeleteFunc(t.byID, func(_ replica.Incarnation, known memberState) bool {
-		return known.ended != 0 && now.Sub(known.ended) > formerMemberTTL
+		return known.endedAt != 0 && now.Sub(known.endedAt) > formerMemberTTL
 	})
 	t.changes.Send()
 }

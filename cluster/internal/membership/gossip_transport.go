@@ -25,7 +25,7 @@ type gossipPort struct {
 
 // WriteToAddress sends a message to a member.
 func (p gossipPort) WriteToAddress(message []byte, to memberlist.Address) (time.Time, error) {
-	p.m.tunnel(message, to.Name)
+	p.m.tunnelIfNeeded(message, to.Name)
 	return p.Port.WriteToAddress(message, p.m.known.locate(to))
 }
 
@@ -44,7 +44,7 @@ const (
 
 // tunnelIfNeeded also sends a gossip message over TCP, as a call, if UDP to or from the node may be
 // blocked. It ignores errors, because gossip tolerates lost messages.
-func (m *Membership) tunnel(message []byte, node string) {
+func (m *Membership) tunnelIfNeeded(message []byte, node string) {
 	_, id, _ := port.ParseNodeName(node)
 	state, roster := m.port.TunnelTo(id), m.Roster()
 	if state == port.NoTunnel || roster == nil {

@@ -43,7 +43,7 @@ func (m *Membership) withSuspected(last *Roster, alive []*Member) []*Member {
 	}
 	for _, member := range last.Members {
 		latest, isKnown := m.known.member(member.ID)
-		isSuspected := isKnown && member.Peer != nil && !isAccountedFor(member, alive)
+		isSuspected := isKnown && member.Peer != nil && !isAliveOrReplaced(member, alive)
 		if isSuspected && m.suspect(member).ctx.Err() == nil {
 			alive = append(alive, latest)
 			continue
@@ -56,8 +56,8 @@ func (m *Membership) withSuspected(last *Roster, alive []*Member) []*Member {
 	return alive
 }
 
-// isAccountedFor reports whether a member is alive, or a later incarnation has taken its name.
-func isAccountedFor(member *Member, alive []*Member) bool {
+// isAliveOrReplaced reports whether a member is alive, or a later incarnation has taken its name.
+func isAliveOrReplaced(member *Member, alive []*Member) bool {
 	return slices.ContainsFunc(alive, func(other *Member) bool {
 		isSuccessor := other.Name == member.Name && other.newerThan(member)
 		return other.ID == member.ID || isSuccessor

@@ -19,8 +19,8 @@ const (
 	peerGracePeriod = 30 * time.Second
 )
 
-// peer returns the open peer of a member, or a new peer. m.mu is held.
-func (m *Membership) peer(member *Member) *transport.Peer {
+// getOrDialPeer returns the open peer of a member, or a new peer. m.mu is held.
+func (m *Membership) getOrDialPeer(member *Member) *transport.Peer {
 	if known := m.connected[member.ID]; known != nil {
 		if known.Address == member.Address {
 			return known.Peer
@@ -31,7 +31,7 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 		Name:        member.Name,
 		Address:     member.Address,
 		Incarnation: uint64(member.ID),
-		Version:     member.version,
+		Version:     member.frameVersion,
 		Credentials: m.port.Credentials(uint64(member.ID)),
 		Dial:        m.port.Dial,
 		Now:         m.config.Now,
@@ -47,8 +47,8 @@ func (m *Membership) peer(member *Member) *transport.Peer {
 	})
 }
 
-// retirePeer closes the Peer of a former member after a delay, unless the member has rejoined.
-func (m *Membership) retirePeer(former *Member) {
+// closePeerLater closes the Peer of a former member after a delay, unless the member has rejoined.
+func (m *Membership) closePeerLater(former *Member) {
 	end := m.config.Now().Add(peerGracePeriod)
 	idle.Sleep(m.ctx, max(peerCloseDelay, m.config.Timeout))
 	for former.Peer.Health().IsReachable() && m.config.Now() < end && m.ctx.Err() == nil {

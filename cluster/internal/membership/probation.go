@@ -41,8 +41,8 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		return
 	}
 	now := m.config.Now()
-	for _, crashed := range m.crashed(last, next) {
-		if m.isPredecessor(crashed) && m.isNewCluster(last, next) {
+	for _, crashed := range m.crashedMembers(last, next) {
+		if m.mayPredateRestart(crashed) && m.isNewCluster(last, next) {
 			// All holders have restarted, but a replica with AskOnly has survived, and still
 			// gossips about the old ones. To the new A and B, those seem to crash now. If that
 			// counted, A and B would put each other on probation, and each would own every
@@ -63,7 +63,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		// The long probation applies only if the loop was known when the member joined. If A
 		// extended a running probation, while B has missed the first crash and sees no loop, their
 		// views would differ and block all claims for that time.
-		member.joinedInLoop = isInLoop && (before == nil || before.joinedInLoop)
+		member.joinedInCrashLoop = isInLoop && (before == nil || before.joinedInCrashLoop)
 		isYoung := age < member.probationLength()
 		// A newcomer that doesn't answer stays on probation, but not forever. If it had crashed,
 		// gossip would declare it dead within afterCrashPeriod. A longer silence means that only
@@ -89,10 +89,10 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 		// leaving replica would find nobody to hand its buckets to.
 		return
 	}
-	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHold() && !containsID(next, member.ID) })
+	hasLostHolder := slices.ContainsFunc(last.Members, func(member *Member) bool { return member.canHoldBuckets() && !containsID(next, member.ID) })
 	forEachParallel(m, "probing", newcomers, func(member *Member) {
 		shouldAsk := hasLostHolder || now.Sub(member.firstSeen) >= probationPeriod
-		hasBuckets := shouldAsk && m.hasBuckets(last.byID[member.ID])
+		hasBuckets := shouldAsk && m.askHasBuckets(last.byID[member.ID])
 		member.onProbation = !hasBuckets
 	})
 }
@@ -104,7 +104,7 @@ func (m *Membership) putOnProbation(last *Roster, next []*Member) {
 // disagreement would block claims for the whole long probation. A leaver therefore gets the short
 // one.
 func (m *Member) probationLength() time.Duration {
-	if m.joinedInLoop && !m.Leaving {
+	if m.joinedInCrashLoop && !m.Leaving {
 		return loopProbationPeriod
 	}
 	return probationPeriod
@@ -112,7 +112,7 @@ func (m *Member) probationLength() time.Duration {
 
 // mayPredateRestart reports whether a crashed member may date from before a restart of the cluster:
 // it was never connected, or it started well before this replica.
-func (m *Membership) isPredecessor(crashed *Member) bool {
+func (m *Membership) mayPredateRestart(crashed *Member) bool {
 	return !crashed.Peer.Health().WasConnected || m.isEstablished(crashed)
 }
 
@@ -126,9 +126,9 @@ func (m *Membership) isNewCluster(last *Roster, next []*Member) bool {
 // holdingsKind is the kind of a call that asks for Config.HasBuckets.
 const holdingsKind = uint8(pb.CallKind_CALL_HOLDINGS)
 
-// hasBuckets asks a member whether it holds buckets. It returns false if member is nil or doesn't
+// askHasBuckets asks a member whether it holds buckets. It returns false if member is nil or doesn't
 // answer.
-func (m *Membership) hasBuckets(member *Member) bool {
+func (m *Membership) askHasBuckets(member *Member) bool {
 	if !member.Reachable() {
 		return false
 	}
@@ -143,9 +143,9 @@ func containsID(members []*Member, id replica.Incarnation) bool {
 	return slices.ContainsFunc(members, func(member *Member) bool { return member.ID == id })
 }
 
-// crashed returns the members of last that are missing from next or have become unreachable,
+// crashedMembers returns the members of last that are missing from next or have become unreachable,
 // without announcing that they would leave. It ignores members with AskOnly.
-func (m *Membership) crashed(last *Roster, next []*Member) []*Member {
+func (m *Membership) crashedMembers(last *Roster, next []*Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(last.Members), func(member *Member) bool {
 		if member.Peer == nil || member.AskOnly || m.known.hasAnnouncedLeave(member.ID) {
 			return true

@@ -64,22 +64,22 @@ const (
 
 // rollCallLoop periodically pings the replicas that can hold buckets, while gossip may be slow to
 // detect a crash or a replica has failed the roll call. It runs until Close.
-func (m *Membership) callRoll() {
+func (m *Membership) rollCallLoop() {
 	var until clock.Instant
 	silent := map[replica.Incarnation]clock.Instant{} // when each holder's silence began
 	for m.ctx.Err() == nil {
 		began, roster := m.config.Now(), m.Roster()
-		holders, hasExtras := m.rollCallTargets(roster), m.hasExtras()
-		isGossipSlow := hasExtras && m.Health() > 0
+		holders, hasTransientNodes := m.rollCallTargets(roster), m.hasTransientNodes()
+		isGossipSlow := hasTransientNodes && m.Health() > 0
 		if len(holders) > 0 && (isGossipSlow || m.lacksConfirmers(roster.countHolders(), began)) {
 			until = began.Add(rollCallPeriod)
 		}
 		switch {
-		case began < until || m.hasAbsent():
+		case began < until || m.hasAbsentMember():
 			silent = m.pingAll(holders, silent)
 			m.confirmAbsences(holders, silent)
 			m.reportAbsentToNewcomers(silent)
-		case hasExtras:
+		case hasTransientNodes:
 			clear(silent)
 		default:
 			clear(silent)
@@ -90,7 +90,7 @@ func (m *Membership) callRoll() {
 	}
 }
 
-func (m *Membership) hasAbsent() bool {
+func (m *Membership) hasAbsentMember() bool {
 	holders := slices.Collect(maps.Values(m.known.holders(m.Self().ID)))
 	return slices.ContainsFunc(holders, func(s memberState) bool { return s.isAbsent })
 }
@@ -133,15 +133,15 @@ func (m *Membership) rollCallTargets(roster *Roster) map[replica.Incarnation]mem
 // hasTransientNodes reports whether gossip lists a node that is likely to vanish: a replica with
 // AskOnly, or an old incarnation of a restarted replica. New members don't count, because a roll
 // call would add load just when many replicas are starting and short of CPU.
-func (m *Membership) hasExtras() bool {
+func (m *Membership) hasTransientNodes() bool {
 	alive := m.known.members()
-	hasReplaced := len(newest(alive)) < len(alive)
+	hasReplaced := len(newestPerName(alive)) < len(alive)
 	return hasReplaced || slices.ContainsFunc(alive, func(member *Member) bool { return member.AskOnly })
 }
 
 func (r *Roster) countHolders() (n int) {
 	for _, member := range r.Members {
-		if member.canHold() {
+		if member.canHoldBuckets() {
 			n++
 		}
 	}
@@ -164,7 +164,7 @@ func (m *Membership) pingAll(holders map[replica.Incarnation]memberState, before
 	var mu sync.Mutex
 	began, silent := m.config.Now(), map[replica.Incarnation]clock.Instant{}
 	forEachParallel(m, "probing", slices.Collect(maps.Keys(holders)), func(id replica.Incarnation) {
-		if m.ping(holders[id].node, holders[id].address) {
+		if m.ping(holders[id].nodeName, holders[id].address) {
 			m.known.setAbsent(id, false)
 			return
 		}
@@ -203,7 +203,7 @@ func (m *Membership) confirmAbsences(holders map[replica.Incarnation]memberState
 		return
 	}
 	forEachParallel(m, "probing", targets, func(member *Member) {
-		if m.isAbsent(member, probers) {
+		if m.allIndirectPingsFailed(member, probers) {
 			m.known.setAbsent(member.ID, true)
 			m.reportAbsent(member.ID, present)
 		}
@@ -212,7 +212,7 @@ func (m *Membership) confirmAbsences(holders map[replica.Incarnation]memberState
 
 // allIndirectPingsFailed asks the probers to ping target, and reports whether all confirm that it
 // didn't answer.
-func (m *Membership) isAbsent(target *Member, probers []*Member) bool {
+func (m *Membership) allIndirectPingsFailed(target *Member, probers []*Member) bool {
 	var isUnconfirmed atomic.Bool
 	forEachParallel(m, "probing", probers, func(prober *Member) {
 		if !m.indirectPingFailed(prober, target) {
@@ -239,7 +239,7 @@ func (m *Membership) answerProbe(payload []byte) ([]byte, error) {
 		return nil, fmt.Errorf("cluster: a probe: %w", err)
 	}
 	state, isAlive := m.known.holders(m.Self().ID)[replica.Incarnation(probe.Member)]
-	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(state.node, state.address)}), nil
+	return pb.Append(nil, &pb.ProbeResult{Answered: isAlive && m.ping(state.nodeName, state.address)}), nil
 }
 
 // reportAbsentToNewcomers tells the recently joined members who failed the roll call, because they

@@ -27,12 +27,12 @@ type Member struct {
 	AskOnly bool            // the member holds no buckets
 	Peer    *transport.Peer // nil for the local replica
 
-	onProbation      bool          // the member gets no partitions yet; see probation.go
-	joinedAfterCrash bool          // the member started just after a crash
-	joinedInLoop     bool          // the member started during a crash loop that is still going on
-	firstSeen        clock.Instant // when gossip first reported the incarnation
-	generation       uint64        // orders the incarnations of one name
-	version          uint8         // the latest frame version that both replicas support
+	onProbation       bool          // the member gets no partitions yet; see probation.go
+	joinedAfterCrash  bool          // the member started just after a crash
+	joinedInCrashLoop bool          // the member started during a crash loop that is still going on
+	firstSeen         clock.Instant // when gossip first reported the incarnation
+	generation        uint64        // orders the incarnations of one name
+	frameVersion      uint8         // the latest frame version that both replicas support
 	// reportedView holds the view hashes from the member's last answer to a probe, or nil.
 	reportedView atomic.Pointer[viewHashes]
 }
@@ -59,10 +59,10 @@ func (m *Member) IsSlow() bool {
 
 // AcceptsPartitions reports whether the member may receive partitions and standby copies. m may be
 // nil.
-func (m *Member) AcceptsPartitions() bool { return m != nil && !m.Leaving && m.canHold() }
+func (m *Member) AcceptsPartitions() bool { return m != nil && !m.Leaving && m.canHoldBuckets() }
 
-// canHold reports whether the member takes part in the ownership of partitions.
-func (m *Member) canHold() bool { return !m.AskOnly && !m.onProbation }
+// canHoldBuckets reports whether the member takes part in the ownership of partitions.
+func (m *Member) canHoldBuckets() bool { return !m.AskOnly && !m.onProbation }
 
 // newerThan reports whether m is a later incarnation than other, which has the same name. The ID
 // breaks the unlikely tie between generations.
@@ -89,17 +89,17 @@ type Roster struct {
 	// Hash identifies the set of incarnations in Members.
 	Hash uint64
 
-	assigned     []*Member // the members of Table, in the same order
-	byID         map[replica.Incarnation]*Member
-	connected    map[replica.Incarnation]*Member // members with an open Peer, including former members
-	publishedAt  clock.Instant                   // read from Config.Now
-	previousSize int                             // Size of the previous roster when this one was built
-	hasLost      bool                            // Membership.Lost wasn't empty when the roster was built
+	assigned       []*Member // the members of Table, in the same order
+	byID           map[replica.Incarnation]*Member
+	connected      map[replica.Incarnation]*Member // members with an open Peer, including former members
+	publishedAt    clock.Instant                   // read from Config.Now
+	previousSize   int                             // Size of the previous roster when this one was built
+	hasLostMembers bool                            // Membership.Lost wasn't empty when the roster was built
 }
 
-// newest returns the newest incarnation of each name, sorted by name. Gossip will soon report the
+// newestPerName returns the newest incarnation of each name, sorted by name. Gossip will soon report the
 // end of the older incarnations.
-func newest(alive []*Member) (members []*Member) {
+func newestPerName(alive []*Member) (members []*Member) {
 	byName := map[string]*Member{}
 	for _, m := range alive {
 		if known := byName[m.Name]; known == nil || m.newerThan(known) {
@@ -115,7 +115,7 @@ func newest(alive []*Member) (members []*Member) {
 // newRoster builds a roster from the newest incarnation of each name in alive.
 func newRoster(tables *ring.Builder, alive []*Member) (*Roster, error) {
 	r := &Roster{byID: map[replica.Incarnation]*Member{}}
-	for _, m := range newest(alive) {
+	for _, m := range newestPerName(alive) {
 		r.Members = append(r.Members, m)
 		r.byID[m.ID] = m
 		if m.AcceptsPartitions() {
@@ -158,7 +158,7 @@ func (r *Roster) View() replica.View {
 		if m.Peer == nil {
 			view.Self, view.Leaving = m.ID, m.Leaving
 		}
-		if !m.canHold() {
+		if !m.canHoldBuckets() {
 			view.AskOnly = append(view.AskOnly, m.ID)
 			continue
 		}
@@ -224,7 +224,7 @@ func searchName(members []*Member, name string) (i int, found bool) {
 // Partitions returns how many partitions are assigned to the member.
 func (r *Roster) Partitions(m *Member) int {
 	i := slices.IndexFunc(r.assigned, func(a *Member) bool { return a.ID == m.ID })
-	if i < 0 || !m.canHold() {
+	if i < 0 || !m.canHoldBuckets() {
 		return 0
 	}
 	return r.Table.Owned(i)
@@ -232,7 +232,7 @@ func (r *Roster) Partitions(m *Member) int {
 
 // shrinkDelay is how long a roster must stay unchanged, with no lost member, before Size drops to
 // its number of members.
-const calmPeriod = time.Minute
+const shrinkDelay = time.Minute
 
 // Size returns the number of replicas that may be running, by which a local share divides a limit.
 //
@@ -240,7 +240,7 @@ const calmPeriod = time.Minute
 // requests. A's share must stay a tenth. So the number falls only after shrinkDelay without a lost
 // member.
 func (r *Roster) Size(now clock.Instant) int {
-	if isCalm := !r.hasLost && now.Sub(r.publishedAt) >= calmPeriod; isCalm {
+	if isCalm := !r.hasLostMembers && now.Sub(r.publishedAt) >= shrinkDelay; isCalm {
 		return len(r.Members)
 	}
 	return max(r.previousSize, len(r.Members))

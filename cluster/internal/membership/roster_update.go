@@ -58,7 +58,7 @@ func debounce(ctx context.Context, changes <-chan struct{}) {
 // once; after that only followGossip does.
 func (m *Membership) updateRoster() error {
 	last := m.Roster()
-	alive := newest(m.withoutReplaced(last, m.withSuspected(last, m.known.members())))
+	alive := newestPerName(m.withoutReplaced(last, m.withSuspected(last, m.known.members())))
 	if len(alive) == 0 {
 		return nil // the last replica has left
 	}
@@ -66,12 +66,12 @@ func (m *Membership) updateRoster() error {
 	if last.hasMembers(alive) {
 		return nil
 	}
-	next, err := newRoster(&m.tables, alive)
+	next, err := newRoster(&m.tableBuilder, alive)
 	if err != nil {
 		return fmt.Errorf("cluster: %d members: %w", len(alive), err)
 	}
 	if last != nil {
-		next.previousSize, next.hasLost = last.Size(m.config.Now()), len(m.lost(next)) > 0
+		next.previousSize, next.hasLostMembers = last.Size(m.config.Now()), len(m.lost(next)) > 0
 	}
 	m.publish(next)
 	m.wakeRollCall.Send()
@@ -96,7 +96,7 @@ func (m *Membership) publish(next *Roster) {
 	defer m.mu.Unlock()
 	for _, member := range next.Members {
 		if member.ID != m.Self().ID {
-			member.Peer = m.peer(member)
+			member.Peer = m.getOrDialPeer(member)
 			m.connected[member.ID] = member
 		}
 	}
@@ -106,7 +106,7 @@ func (m *Membership) publish(next *Roster) {
 	for id, member := range m.connected {
 		if next.byID[id] == nil && last.byID[id] != nil {
 			m.known.recordRemoval(id)
-			m.run("retiring a peer", func() { m.retirePeer(member) })
+			m.run("retiring a peer", func() { m.closePeerLater(member) })
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 // authenticates within milliseconds, so at a bound connLimit closes the oldest unauthenticated
 // connection of the host that has the most.
 const (
-	maxStrangers        = 256 // from all hosts together
-	maxStrangersPerHost = 128 // an IPv6 /64 counts as one host
+	maxUnauthenticated        = 256 // from all hosts together
+	maxUnauthenticatedPerHost = 128 // an IPv6 /64 counts as one host
 	// maxConns bounds all connections. A member needs two, and two more while it restarts.
 	maxConns = 2048
 )
@@ -25,9 +25,9 @@ type connLimit struct {
 	net.Listener
 	closed atomic.Bool
 
-	mu        sync.Mutex
-	open      int            // number of open connections, authenticated or not
-	strangers []*limitedConn // oldest first
+	mu              sync.Mutex
+	open            int            // number of open connections, authenticated or not
+	unauthenticated []*limitedConn // oldest first
 }
 
 // limitedConn is a connection that a connLimit has accepted.
@@ -60,9 +60,9 @@ func (l *connLimit) Close() error {
 	l.closed.Store(true)
 	err := l.Listener.Close()
 	l.mu.Lock()
-	strangers := slices.Clone(l.strangers)
+	unauthenticated := slices.Clone(l.unauthenticated)
 	l.mu.Unlock()
-	for _, c := range strangers {
+	for _, c := range unauthenticated {
 		_ = c.Close()
 	}
 	return err
@@ -77,29 +77,29 @@ func (l *connLimit) add(c *limitedConn) (evicted *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open++
-	l.strangers = append(l.strangers, c)
+	l.unauthenticated = append(l.unauthenticated, c)
 	perHost, most := map[netip.Prefix]int{}, 0
-	for _, o := range l.strangers {
+	for _, o := range l.unauthenticated {
 		perHost[o.host]++
 		most = max(most, perHost[o.host])
 	}
-	if most <= maxStrangersPerHost && len(l.strangers) <= maxStrangers && l.open <= maxConns {
+	if most <= maxUnauthenticatedPerHost && len(l.unauthenticated) <= maxUnauthenticated && l.open <= maxConns {
 		return nil
 	}
-	return l.strangers[slices.IndexFunc(l.strangers, func(o *limitedConn) bool { return perHost[o.host] == most })]
+	return l.unauthenticated[slices.IndexFunc(l.unauthenticated, func(o *limitedConn) bool { return perHost[o.host] == most })]
 }
 
 // markAuthenticated records that c comes from a replica of this cluster, so that it is never closed
 // to make room for a new connection.
-func (l *connLimit) admit(c *limitedConn) {
+func (l *connLimit) markAuthenticated(c *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.removeStranger(c)
+	l.removeUnauthenticated(c)
 }
 
 // removeUnauthenticated removes c from l.unauthenticated. l.mu is held.
-func (l *connLimit) removeStranger(c *limitedConn) {
-	l.strangers = slices.DeleteFunc(l.strangers, func(o *limitedConn) bool { return o == c })
+func (l *connLimit) removeUnauthenticated(c *limitedConn) {
+	l.unauthenticated = slices.DeleteFunc(l.unauthenticated, func(o *limitedConn) bool { return o == c })
 }
 
 func (c *limitedConn) Close() error {
@@ -107,7 +107,7 @@ func (c *limitedConn) Close() error {
 	if !c.closed {
 		c.closed = true
 		c.limit.open--
-		c.limit.removeStranger(c)
+		c.limit.removeUnauthenticated(c)
 	}
 	c.limit.mu.Unlock()
 	return c.Conn.Close()

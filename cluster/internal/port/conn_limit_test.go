@@ -49,10 +49,10 @@ func TestConnectionsAreLimited(t *testing.T) {
 		closed int
 		first  int // of the connections that were closed
 	}{
-		{"few strangers", hosts(maxStrangers, "10.0.%d.%d:1"), false, 0, 0},
-		{"many strangers", hosts(maxStrangers+5, "10.0.%d.%d:1"), false, 5, 0},
-		{"strangers of one host", append([]string{"10.0.0.1:1"}, hosts(maxStrangersPerHost+3, "10.0.0.2:1%d%03d")...), false, 3, 1},
-		{"strangers of one IPv6 host", append([]string{"10.0.0.1:1"}, hosts(maxStrangersPerHost+3, "[2001:db8::%d:%d]:1")...), false, 3, 1},
+		{"few strangers", hosts(maxUnauthenticated, "10.0.%d.%d:1"), false, 0, 0},
+		{"many strangers", hosts(maxUnauthenticated+5, "10.0.%d.%d:1"), false, 5, 0},
+		{"strangers of one host", append([]string{"10.0.0.1:1"}, hosts(maxUnauthenticatedPerHost+3, "10.0.0.2:1%d%03d")...), false, 3, 1},
+		{"strangers of one IPv6 host", append([]string{"10.0.0.1:1"}, hosts(maxUnauthenticatedPerHost+3, "[2001:db8::%d:%d]:1")...), false, 3, 1},
 		{"a member among strangers of three hosts", slices.Concat([]string{"10.0.0.1:1"}, hosts(128, "10.0.0.2:1%d%03d"), hosts(100, "10.0.0.3:1%d%03d"), hosts(30, "10.0.0.4:1%d%03d")), false, 3, 1},
 		{"many members", hosts(maxConns, "10.0.%d.%d:1"), true, 0, 0},
 		{"too many connections", hosts(maxConns+1, "10.0.%d.%d:1"), true, 1, maxConns},
@@ -67,7 +67,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 			c := conn.(*acceptedConn).limitedConn
 			all = append(all, c)
 			if tt.admit {
-				l.admit(c)
+				l.markAuthenticated(c)
 			}
 		}
 		closed := len(tt.hosts) - len(all) // closed at once
@@ -83,8 +83,8 @@ func TestConnectionsAreLimited(t *testing.T) {
 			_ = c.Close()
 			_ = c.Close()
 		}
-		if l.open != 0 || len(l.strangers) != 0 {
-			t.Errorf("%s: %d connections and %d strangers after all are closed", tt.name, l.open, len(l.strangers))
+		if l.open != 0 || len(l.unauthenticated) != 0 {
+			t.Errorf("%s: %d connections and %d strangers after all are closed", tt.name, l.open, len(l.unauthenticated))
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestMemberIsNoStranger(t *testing.T) {
 		defer (<-b.StreamCh()).Close()
 		b.connLimit.mu.Lock()
 		defer b.connLimit.mu.Unlock()
-		if n := len(b.strangers); n > 0 {
+		if n := len(b.unauthenticated); n > 0 {
 			s.Errorf("%d strangers, want 0", n)
 		}
 	})

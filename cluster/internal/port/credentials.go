@@ -104,7 +104,7 @@ func (p *Port) accept(raw *limitedConn) (_ *conn, err error) {
 		err = conn.readHello()
 	}
 	if err == nil {
-		raw.limit.admit(raw)
+		raw.limit.markAuthenticated(raw)
 	}
 	return conn, err
 }

@@ -40,8 +40,8 @@ const (
 )
 
 var (
-	errStranger    = errors.New("the datagram is forged or replayed, or comes from another cluster")
-	errPredecessor = errors.New("the datagram is for a replica that had this address before")
+	errInvalidDatagram = errors.New("the datagram is forged or replayed, or comes from another cluster")
+	errForPredecessor  = errors.New("the datagram is for a replica that had this address before")
 )
 
 // sealFor encrypts a message into a datagram that only the given incarnation accepts.
@@ -49,7 +49,7 @@ func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 	plain := binary.BigEndian.AppendUint64(nil, uint64(p.now()))
 	plain = binary.BigEndian.AppendUint64(plain, receiver)
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
-	return p.seal.Seal(b, nil, append(plain, message...), nil)
+	return p.datagramCipher.Seal(b, nil, append(plain, message...), nil)
 }
 
 // openDatagram decrypts a datagram into a new buffer, and returns its message. It fails with
@@ -57,23 +57,23 @@ func (p *Port) sealFor(receiver uint64, message []byte) []byte {
 // at most maxDatagramAge ago.
 func (p *Port) openDatagram(b []byte) (message []byte, err error) {
 	if len(b) < Overhead {
-		return nil, errStranger
+		return nil, errInvalidDatagram
 	}
 	sender := binary.BigEndian.Uint64(b)
 	plain := p.unseal(sender, b[incarnationBytes:])
 	if plain == nil {
-		return nil, errStranger
+		return nil, errInvalidDatagram
 	}
 	if !p.isFresh(sender, int64(binary.BigEndian.Uint64(plain))) {
-		return nil, errStranger
+		return nil, errInvalidDatagram
 	}
 	if receiver := binary.BigEndian.Uint64(plain[timeBytes:]); receiver != p.config.Incarnation {
 		if p.hasMet(receiver) {
-			return nil, errStranger
+			return nil, errInvalidDatagram
 		}
 		// The datagram is probably for the previous process at this address, to which the replicas
 		// keep gossiping for a while.
-		return nil, errPredecessor
+		return nil, errForPredecessor
 	}
 	p.updateRemote(sender, func(r *remote) { r.tunnel.recordDatagram() })
 	return plain[timeBytes+incarnationBytes:], nil
@@ -106,12 +106,12 @@ func (p *Port) unseal(sender uint64, b []byte) []byte {
 	return nil
 }
 
-// receive passes the messages of all valid datagrams to memberlist.
-func (p *Port) receive() {
+// receiveDatagrams passes the messages of all valid datagrams to memberlist.
+func (p *Port) receiveDatagrams() {
 	defer p.reading.Done()
 	buffer := make([]byte, maxDatagramBytes)
 	for {
-		n, from, err := p.datagrams.ReadFrom(buffer)
+		n, from, err := p.udpConn.ReadFrom(buffer)
 		now := time.Now()
 		if errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil {
 			return
@@ -121,7 +121,7 @@ func (p *Port) receive() {
 			continue
 		}
 		message, err := p.openDatagram(buffer[:n])
-		if err == errStranger {
+		if err == errInvalidDatagram {
 			p.dropped.Add(1)
 		}
 		if err != nil {
@@ -145,6 +145,6 @@ func (p *Port) WriteToAddress(message []byte, to memberlist.Address) (time.Time,
 	if err != nil {
 		return time.Time{}, err
 	}
-	_, err = p.datagrams.WriteTo(p.sealFor(receiver, message), net.UDPAddrFromAddrPort(address))
+	_, err = p.udpConn.WriteTo(p.sealFor(receiver, message), net.UDPAddrFromAddrPort(address))
 	return time.Now(), err
 }

@@ -16,7 +16,7 @@ func newPort(t testing.TB, incarnation uint64, secret []byte) *Port {
 	}
 	return &Port{
 		config: Config{Incarnation: incarnation}, opened: time.Now(), epoch: time.Now(),
-		keys: []keys{k}, seal: k.datagramKey(incarnation), defaultTLS: own, remotes: map[uint64]*remote{},
+		keys: []keys{k}, datagramCipher: k.datagramKey(incarnation), defaultTLS: own, remotes: map[uint64]*remote{},
 	}
 }
 
@@ -126,7 +126,7 @@ func TestDatagramsOfKnownReplicas(t *testing.T) {
 		for _, other := range []uint64{1, 3} {
 			b.updateRemote(other, func(r *remote) { r.lastHello = time.Now() })
 		}
-		if _, err := b.openDatagram(a.sealFor(3, nil)); err != errStranger {
+		if _, err := b.openDatagram(a.sealFor(3, nil)); err != errInvalidDatagram {
 			t.Errorf("openDatagram(for another member) = %v, want errStranger", err)
 		}
 		time.Sleep(maxConnAge)
@@ -134,7 +134,7 @@ func TestDatagramsOfKnownReplicas(t *testing.T) {
 			t.Errorf("openDatagram() while the connection lasts = %v, want nil", err)
 		}
 		time.Sleep(maxDatagramAge + time.Second)
-		if _, err := b.openDatagram(a.sealFor(2, nil)); err != errStranger {
+		if _, err := b.openDatagram(a.sealFor(2, nil)); err != errInvalidDatagram {
 			t.Errorf("openDatagram() without a new connection = %v, want errStranger", err)
 		}
 	})

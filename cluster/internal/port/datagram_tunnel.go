@@ -42,8 +42,8 @@ type tunnel struct {
 	datagramsLeft int  // datagrams that must still arrive to end TunnelOneWay
 	// tunneledWithoutUDP counts the messages that arrived through the tunnel while the last
 	// datagram was older than maxDatagramAge.
-	received     int
-	lastDatagram time.Time
+	tunneledWithoutUDP int
+	lastDatagram       time.Time
 }
 
 func (t *tunnel) recordDatagram() {
@@ -78,9 +78,9 @@ func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net
 		// Count the message only after a long gap in datagrams. In an overload, many tunneled
 		// messages can arrive in a row although UDP works.
 		if time.Since(r.tunnel.lastDatagram) > maxDatagramAge {
-			r.tunnel.received++
+			r.tunnel.tunneledWithoutUDP++
 		}
-		tunneled = r.tunnel.received
+		tunneled = r.tunnel.tunneledWithoutUDP
 	})
 	if tunneled == minTunneledToWarn {
 		_, port, _ := net.SplitHostPort(p.Addr().String())

@@ -25,23 +25,23 @@ const (
 	compressedMsgType = 9
 )
 
-var errGossip = errors.New("cluster: a gossip stream is too long or compressed")
+var errInvalidGossip = errors.New("cluster: a gossip stream is too long or compressed")
 
 // gossipConn is a connection for memberlist.
 type gossipConn struct {
 	*conn
-	read    int           // bytes read so far
-	timeout time.Duration // the minimum time that SetDeadline allows
-	stop    func() bool   // unregisters the callback that closes the connection at Shutdown
+	bytesRead  int           // bytes read so far
+	minTimeout time.Duration // the minimum time that SetDeadline allows
+	stop       func() bool   // unregisters the callback that closes the connection at Shutdown
 }
 
 func (p *Port) newGossipConn(c *conn, timeout time.Duration) *gossipConn {
-	return &gossipConn{conn: c, timeout: timeout, stop: context.AfterFunc(p.ctx, func() { _ = c.Close() })}
+	return &gossipConn{conn: c, minTimeout: timeout, stop: context.AfterFunc(p.ctx, func() { _ = c.Close() })}
 }
 
 // SetDeadline sets the deadline to t, or to c.timeout from now if that is later.
 func (c *gossipConn) SetDeadline(t time.Time) error {
-	return c.conn.SetDeadline(time.Now().Add(max(time.Until(t), c.timeout)))
+	return c.conn.SetDeadline(time.Now().Add(max(time.Until(t), c.minTimeout)))
 }
 
 // Close implements net.Conn.
@@ -53,12 +53,12 @@ func (c *gossipConn) Close() error {
 // Read implements net.Conn.
 func (c *gossipConn) Read(b []byte) (int, error) {
 	n, err := c.conn.Read(b)
-	isCompressed := c.read == 0 && n > 0 && b[0] == compressedMsgType
-	if isCompressed || c.read+n > maxGossipBytes {
+	isCompressed := c.bytesRead == 0 && n > 0 && b[0] == compressedMsgType
+	if isCompressed || c.bytesRead+n > maxGossipBytes {
 		_ = c.Close()
-		return 0, errGossip
+		return 0, errInvalidGossip
 	}
-	c.read += n
+	c.bytesRead += n
 	return n, err
 }
 

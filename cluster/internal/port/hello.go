@@ -23,9 +23,9 @@ import (
 const helloBytes = incarnationBytes + timeBytes + tagBytes
 
 var (
-	errProtocol    = errors.New("the other end speaks neither gossip nor HTTP/2")
-	errHello       = errors.New("the other end has a certificate, but not the Secret of this cluster")
-	errIncarnation = errors.New("another replica has the address")
+	errProtocol         = errors.New("the other end speaks neither gossip nor HTTP/2")
+	errWrongSecret      = errors.New("the other end has a certificate, but not the Secret of this cluster")
+	errWrongIncarnation = errors.New("another replica has the address")
 )
 
 // ErrSelf is returned when a replica connects to itself, or the other end echoes the replica's own
@@ -44,7 +44,7 @@ type conn struct {
 	// remote is the incarnation at the other end. Until its hello arrives, it is the expected
 	// incarnation, or 0 to accept any.
 	remote        uint64
-	began         time.Time   // the earliest time at which the other end can have sent its hello
+	earliestHello time.Time   // the earliest time at which the other end can have sent its hello
 	helloVerified bool        // the other end has sent a valid hello
 	expiry        *time.Timer // closes the connection at maxConnAge; nil without Config.TLS
 }
@@ -57,14 +57,14 @@ func (p *Port) newConn(c *tls.Conn, remote uint64, began time.Time) (*conn, erro
 	}
 	b := binary.BigEndian.AppendUint64(nil, p.config.Incarnation)
 	b = binary.BigEndian.AppendUint64(b, uint64(p.now()))
-	tag, err := p.keys[0].tag(&state, b)
+	tag, err := p.keys[0].helloTag(&state, b)
 	if err == nil {
 		_, err = c.Write(append(b, tag...))
 	}
 	if err != nil {
 		return nil, err
 	}
-	n := &conn{Conn: c, port: p, remote: remote, began: began}
+	n := &conn{Conn: c, port: p, remote: remote, earliestHello: began}
 	if p.config.TLS != nil {
 		// Add jitter, so that a cluster's connections don't all expire at once.
 		n.expiry = time.AfterFunc(maxConnAge*9/10+rand.N(maxConnAge/10), func() { _ = c.Close() })
@@ -80,8 +80,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// tag returns the MAC that authenticates a hello. It is bound to one TLS connection (RFC 9266).
-func (k *keys) tag(state *tls.ConnectionState, hello []byte) ([]byte, error) {
+// helloTag returns the MAC that authenticates a hello. It is bound to one TLS connection (RFC 9266).
+func (k *keys) helloTag(state *tls.ConnectionState, hello []byte) ([]byte, error) {
 	binding, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	if err != nil {
 		return nil, err
@@ -119,20 +119,20 @@ func (c *conn) verifyHello(hello []byte) error {
 	state := c.ConnectionState()
 	said, proof := hello[:incarnationBytes+timeBytes], hello[incarnationBytes+timeBytes:]
 	valid := func(k keys) bool {
-		tag, err := k.tag(&state, said)
+		tag, err := k.helloTag(&state, said)
 		return err == nil && hmac.Equal(tag, proof)
 	}
 	from := binary.BigEndian.Uint64(said)
 	switch {
 	case !slices.ContainsFunc(c.port.keys, valid):
-		return errHello
+		return errWrongSecret
 	case from == c.port.config.Incarnation:
 		return ErrSelf
 	case c.remote != 0 && c.remote != from:
-		return errIncarnation
+		return errWrongIncarnation
 	}
 	c.remote = from
-	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.port.clockAt(c.began)
+	ahead := int64(binary.BigEndian.Uint64(said[incarnationBytes:])) - c.port.clockAt(c.earliestHello)
 	c.port.updateRemote(from, func(r *remote) { r.lastHello, r.clockOffset = time.Now(), ahead })
 	return nil
 }

@@ -21,7 +21,7 @@ func FuzzHello(f *testing.F) {
 	f.Fuzz(func(t *testing.T, change []byte, at uint8) {
 		state := client.ConnectionState()
 		hello := append(make([]byte, 7), 1, 0, 0, 0, 0, 0, 0, 0, 0)
-		tag, err := a.keys[0].tag(&state, hello)
+		tag, err := a.keys[0].helloTag(&state, hello)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +123,7 @@ func TestRepeatedHello(t *testing.T) {
 	state := first.ConnectionState()
 	hello := make([]byte, incarnationBytes+timeBytes)
 	hello[incarnationBytes-1] = 1
-	tag, err := a.keys[0].tag(&state, hello)
+	tag, err := a.keys[0].helloTag(&state, hello)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ const (
 	listenTries = 10
 	// udpBufferBytes is the requested size of the UDP receive buffer, enough for bursts in large
 	// clusters. The kernel may grant less.
-	udpBuffer = 2 << 20
+	udpBufferBytes = 2 << 20
 )
 
 func (osNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {
@@ -39,7 +39,7 @@ func (osNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {
 		}
 		u, err := net.ListenUDP("udp", &net.UDPAddr{IP: want.IP, Port: l.Addr().(*net.TCPAddr).Port, Zone: want.Zone})
 		if err == nil {
-			_ = u.SetReadBuffer(udpBuffer)
+			_ = u.SetReadBuffer(udpBufferBytes)
 			return l, u, nil
 		}
 		_ = l.Close()

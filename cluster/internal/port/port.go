@@ -53,13 +53,13 @@ type Config struct {
 // concurrent use.
 type Port struct {
 	connLimit
-	config     Config
-	opened     time.Time // when Open was called, on the monotonic clock
-	epoch      time.Time // when Open was called, on the wall clock
-	datagrams  net.PacketConn
-	keys       []keys      // derived from Secret (first) and AcceptSecrets
-	seal       cipher.AEAD // encrypts outgoing datagrams
-	defaultTLS *tls.Config // holds the generated certificate; used if Config.TLS is nil
+	config         Config
+	opened         time.Time // when Open was called, on the monotonic clock
+	epoch          time.Time // when Open was called, on the wall clock
+	udpConn        net.PacketConn
+	keys           []keys      // derived from Secret (first) and AcceptSecrets
+	datagramCipher cipher.AEAD // encrypts outgoing datagrams
+	defaultTLS     *tls.Config // holds the generated certificate; used if Config.TLS is nil
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -94,19 +94,19 @@ func Open(c Config) (*Port, error) {
 	for _, secret := range append([][]byte{c.Secret}, c.AcceptSecrets...) {
 		p.keys = append(p.keys, deriveKeys(secret, c.Cluster))
 	}
-	p.seal = p.keys[0].datagramKey(c.Incarnation)
+	p.datagramCipher = p.keys[0].datagramKey(c.Incarnation)
 	var err error
 	p.defaultTLS, err = newCertificate(p.keys)
 	if err != nil {
 		return nil, err
 	}
-	p.Listener, p.datagrams, err = c.Network.Open(c.Bind)
+	p.Listener, p.udpConn, err = c.Network.Open(c.Bind)
 	if err != nil {
 		return nil, err
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.reading.Add(1)
-	c.Go("receiving gossip", p.receive)
+	c.Go("receiving gossip", p.receiveDatagrams)
 	return p, nil
 }
 
@@ -121,7 +121,7 @@ func (p *Port) now() int64 { return p.clockAt(time.Now()) }
 func (p *Port) Shutdown() error {
 	p.cancel()
 	_ = p.Close() // the gRPC server may have closed the listener
-	_ = p.datagrams.Close()
+	_ = p.udpConn.Close()
 	p.reading.Wait()
 	return nil
 }

@@ -224,7 +224,7 @@ func TestAnotherReplicaAtTheAddress(t *testing.T) {
 			to          *testPort
 			incarnation uint64
 			want        error
-		}{{b, 2, nil}, {b, 3, errIncarnation}, {a, 1, ErrSelf}, {a, 0, ErrSelf}} {
+		}{{b, 2, nil}, {b, 3, errWrongIncarnation}, {a, 1, ErrSelf}, {a, 0, ErrSelf}} {
 			name := ""
 			if tt.incarnation != 0 {
 				name = NodeName("replica", tt.incarnation)
@@ -332,10 +332,10 @@ func TestGossipStreamsAreLimited(t *testing.T) {
 			_ = accepted.SetDeadline(time.Now().Add(time.Second))
 			return io.Copy(io.Discard, accepted)
 		}
-		if read, err := send(compressedMsgType, 100); read != 0 || !errors.Is(err, errGossip) {
+		if read, err := send(compressedMsgType, 100); read != 0 || !errors.Is(err, errInvalidGossip) {
 			t.Errorf("reading a compressed stream = %d bytes, %v; want 0, errGossip", read, err)
 		}
-		if read, err := send(1, 2*maxGossipBytes); read > maxGossipBytes || !errors.Is(err, errGossip) {
+		if read, err := send(1, 2*maxGossipBytes); read > maxGossipBytes || !errors.Is(err, errInvalidGossip) {
 			t.Errorf("reading an oversized stream = %d bytes, %v; want at most maxGossipBytes, errGossip", read, err)
 		}
 		if read, err := send(1, maxGossipBytes-1); read != maxGossipBytes || !errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "timeout") {
@@ -368,7 +368,7 @@ func TestOperatingSystem(t *testing.T) {
 			t.Fatal(err)
 		}
 		number := p.Addr().(*net.TCPAddr).Port
-		if udp := p.datagrams.LocalAddr().(*net.UDPAddr).Port; number == 0 || udp != number {
+		if udp := p.udpConn.LocalAddr().(*net.UDPAddr).Port; number == 0 || udp != number {
 			t.Errorf("TCP port = %d, UDP port = %d; want the same nonzero number", number, udp)
 		}
 		if _, err := open(p.Addr().String()); err == nil {

@@ -18,10 +18,10 @@ import (
 
 const (
 	deleteConcurrency = 16
-	// deleteAttempts and maxLeftovers bound the work and the memory for a storage that allows no
+	// deleteAttempts and maxUndeleted bound the work and the memory for a storage that allows no
 	// deletions. The next replica that starts finds the snapshots again.
 	deleteAttempts = 3
-	maxLeftovers   = 256
+	maxUndeleted   = 256
 )
 
 // discard queues snapshots for deletion by Maintain.
@@ -51,25 +51,25 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	}
 	switch {
 	case len(left) == 0:
-		s.retryLeftovers(ctx)
+		s.retryUndeleted(ctx)
 	case isStopped(ctx):
 		s.obsolete.add(left...) // deleteAtShutdown will retry them
 	default:
 		s.warnUndeleted(left, err)
-		room := maxLeftovers - len(s.leftovers)
-		s.leftovers = append(s.leftovers, left[:min(room, len(left))]...)
+		room := maxUndeleted - len(s.undeleted)
+		s.undeleted = append(s.undeleted, left[:min(room, len(left))]...)
 	}
 }
 
-// retryLeftovers retries the failed deletions once, and then forgets them. The storage is working,
+// retryUndeleted retries the failed deletions once, and then forgets them. The storage is working,
 // so a snapshot that fails again can't be deleted at all.
-func (s *Saver) retryLeftovers(ctx context.Context) {
-	_, _ = s.delete(ctx, s.leftovers) // the first failure was already logged
-	s.leftovers = nil
+func (s *Saver) retryUndeleted(ctx context.Context) {
+	_, _ = s.delete(ctx, s.undeleted) // the first failure was already logged
+	s.undeleted = nil
 }
 
 func (s *Saver) warnUndeleted(left []string, err error) {
-	s.leftoverWarning.Do(func() {
+	s.undeletedWarning.Do(func() {
 		s.Log.Warn("old snapshots can't be deleted; no count is lost, but they take space, and may undo later resets if they are restored much later", "first", left[0], "error", err)
 	})
 }

@@ -128,7 +128,7 @@ func (s *Saver) restoreSeries(n snapshotName, blobs []blob) (usable int, unusabl
 			unusable[b.name] = err
 		case b.name.part == overridesPart:
 			usable++
-			s.merged.add(b.name.String())
+			s.mergedOverrides.add(b.name.String())
 		default:
 			usable++
 			files = append(files, b.name.String())

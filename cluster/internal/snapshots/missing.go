@@ -9,12 +9,12 @@ import (
 // Blobs can vanish: a migration drops the table, or a failover loses the last writes. Or A is idle,
 // and B beyond a split takes it for dead. B restores A's snapshot, saves the buckets itself, and
 // deletes it. Then A's next changes can't be restored. So a check follows each save within
-// checkInterval, and Finish makes a last one.
+// missingCheckInterval, and Finish makes a last one.
 
 // missingCheckInterval is the minimum time between two checks for missing blobs. Other replicas
 // won't delete our snapshots between a save and its check, because they first wait for
 // orphanCheckInterval without a new save.
-const checkInterval = orphanCheckInterval / 2
+const missingCheckInterval = orphanCheckInterval / 2
 
 // neededBlobs returns the names of the snapshots that a restart needs from this replica.
 func (s *Saver) neededBlobs() []string {
@@ -22,15 +22,15 @@ func (s *Saver) neededBlobs() []string {
 }
 
 // checkSaved verifies that the blobs of the last save are still in the storage, at most once per
-// checkInterval.
+// missingCheckInterval.
 func (s *Saver) checkSaved(ctx context.Context) {
-	needed := s.unchecked.Load()
-	if needed == nil || time.Now().Before(s.checkAt) {
+	needed := s.uncheckedBlobs.Load()
+	if needed == nil || time.Now().Before(s.nextMissingCheck) {
 		return
 	}
-	s.checkAt = time.Now().Add(checkInterval)
+	s.nextMissingCheck = time.Now().Add(missingCheckInterval)
 	if s.findMissing(ctx, *needed) == nil {
-		s.unchecked.CompareAndSwap(needed, nil) // a save in the meantime needs its own check
+		s.uncheckedBlobs.CompareAndSwap(needed, nil) // a save in the meantime needs its own check
 	}
 }
 

@@ -117,15 +117,15 @@ func (s *Saver) Maintain(ctx context.Context) {
 			s.discardSuperseded()
 		}
 		if s.mustAskOwners.Swap(false) {
-			s.askAboutOrphans()
+			s.askOwnersToSaveOrphans()
 		}
 		if at := s.loading.discardAt; !at.IsZero() && !time.Now().Before(at) {
-			s.discardDelivered(ctx)
+			s.discardResaved(ctx)
 		}
 		s.checkSaved(ctx)
 		s.Buckets.Refill(func() bool { return s.loadPending(ctx) })
 	}
-	if s.areOrphansDelivered() {
+	if s.areOrphansResaved() {
 		s.discardOrphans(func(n snapshotName) bool { return s.loading.orphans[n] })
 	}
 	s.deleteAtShutdown(context.WithoutCancel(ctx))
@@ -160,8 +160,8 @@ func (s *Saver) awaitMaintenance(ctx context.Context) bool {
 	case len(s.loading.unusable) > 0:
 		wait = orphanCheckInterval
 	}
-	if s.unchecked.Load() != nil {
-		wait = min(wait, time.Until(s.checkAt))
+	if s.uncheckedBlobs.Load() != nil {
+		wait = min(wait, time.Until(s.nextMissingCheck))
 	}
 	return idle.WaitAtMost(ctx, s.wakeMaintain, wait)
 }
@@ -171,14 +171,14 @@ func (s *Saver) isOrphan(n snapshotName) bool { return !s.IsMember(n.writer) }
 
 // discardResaved discards the snapshots of departed replicas once the current owners have saved
 // their buckets.
-func (s *Saver) discardDelivered(ctx context.Context) {
+func (s *Saver) discardResaved(ctx context.Context) {
 	l := &s.loading
 	l.discardAt = time.Now().Add(orphanCheckInterval)
-	if !s.areOrphansDelivered() {
+	if !s.areOrphansResaved() {
 		return
 	}
-	delivered := l.orphans
-	if hasNew := s.askAboutOrphans(); !hasNew {
+	resaved := l.orphans
+	if hasNew := s.askOwnersToSaveOrphans(); !hasNew {
 		l.discardAt = time.Time{}
 	}
 	// List the storage again, to find the snapshots of replicas that have left since. In a deploy,
@@ -188,18 +188,18 @@ func (s *Saver) discardDelivered(ctx context.Context) {
 	s.load(ctx)
 	// Keep a snapshot that load has just reloaded, and so removed from l.orphans. Its writer is
 	// alive on the other side of a split, and has saved further changes.
-	s.discardOrphans(func(n snapshotName) bool { return delivered[n] && l.orphans[n] })
+	s.discardOrphans(func(n snapshotName) bool { return resaved[n] && l.orphans[n] })
 }
 
 // areOrphansResaved reports whether this replica's saves are working, and the owners have confirmed
 // the saves that askOwnersToSaveOrphans requested.
-func (s *Saver) areOrphansDelivered() bool { return !s.isFailing() && s.Buckets.OwnersHaveSaved() }
+func (s *Saver) areOrphansResaved() bool { return !s.isFailing() && s.Buckets.OwnersHaveSaved() }
 
 // askOwnersToSaveOrphans asks the owners to confirm that they have saved their buckets, if any
 // restored snapshot has become an orphan (its writer is gone) since the last call. Until they
 // confirm, the orphan may be the only saved copy. It updates s.loading.orphans, and reports whether
 // it asked.
-func (s *Saver) askAboutOrphans() (hasNew bool) {
+func (s *Saver) askOwnersToSaveOrphans() (hasNew bool) {
 	l := &s.loading
 	known := l.orphans
 	l.orphans = map[snapshotName]bool{}
@@ -233,7 +233,7 @@ func (s *Saver) discardOrphans(isChosen func(snapshotName) bool) {
 func (s *Saver) load(ctx context.Context) {
 	keys, err := s.keyring(ctx)
 	if err == nil {
-		err = s.list(ctx)
+		err = s.queueUnread(ctx)
 	}
 	if err == nil {
 		err = s.loadUnread(ctx, keys)
@@ -251,7 +251,7 @@ func (s *Saver) load(ctx context.Context) {
 // queueUnread lists the storage if mustList is set, and queues snapshots of other processes for
 // loading, each replica's latest first. It queues all of them on the first call and after a Reload,
 // and otherwise only new ones whose writer is gone.
-func (s *Saver) list(ctx context.Context) error {
+func (s *Saver) queueUnread(ctx context.Context) error {
 	if !s.mustList.Swap(false) {
 		return nil
 	}

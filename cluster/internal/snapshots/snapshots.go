@@ -101,7 +101,7 @@ type Saver struct {
 
 	saving    saveState // used only by Run and Finish
 	loading   loadState // used only by Restore and Maintain
-	leftovers []string  // snapshots that couldn't be deleted; used only by Maintain
+	undeleted []string  // snapshots that couldn't be deleted; used only by Maintain
 
 	wakeRun, wakeMaintain idle.Signal
 	saveNow               idle.Signal // makes Run save at once
@@ -110,17 +110,17 @@ type Saver struct {
 	isRestored            atomic.Bool // all listed snapshots were loaded and usable
 	mustAskOwners         atomic.Bool // Leave was called, and Maintain hasn't handled it yet
 	knowsMembers          atomic.Bool // set at the first save, when the replica has had time to join
-	abandoned             nameList    // snapshots whose save was abandoned, but may have succeeded
+	abandonedSaves        nameList    // snapshots whose save was abandoned, but may have succeeded
 	obsolete              nameList    // snapshots to delete
-	merged                nameList    // snapshots of overrides that we merged but haven't saved yet
+	mergedOverrides       nameList    // snapshots of overrides that we merged but haven't saved yet
 
-	unchecked atomic.Pointer[[]string] // saved blobs that checkSaved has yet to verify
-	checkAt   time.Time                // when checkSaved may next list the storage; used only by Maintain
-	missing   nameList                 // saved blobs that have vanished from the storage
+	uncheckedBlobs   atomic.Pointer[[]string] // saved blobs that checkSaved has yet to verify
+	nextMissingCheck time.Time                // when checkSaved may next list the storage; used only by Maintain
+	missing          nameList                 // saved blobs that have vanished from the storage
 
 	unsavedSince                 atomic.Pointer[time.Time] // when saves began to fail, or nil
 	savedBytes, errors, unusable atomic.Int64
-	leftoverWarning              sync.Once
+	undeletedWarning             sync.Once
 }
 
 // Metrics mirrors cluster.SnapshotMetrics, which documents the fields.

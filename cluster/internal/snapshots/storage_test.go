@@ -115,7 +115,7 @@ func TestReplacedSnapshotStaysForOneSave(t *testing.T) {
 
 // Otherwise each outage of the storage would leave files behind for as long as the process runs.
 func TestFailedDeletionsAreRepeatedAfterOutage(t *testing.T) {
-	for _, failed := range []int{1, maxLeftovers, maxLeftovers + 3} {
+	for _, failed := range []int{1, maxUndeleted, maxUndeleted + 3} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &disk{files: map[string][]byte{}}
 			p := stopped(t, d)
@@ -130,7 +130,7 @@ func TestFailedDeletionsAreRepeatedAfterOutage(t *testing.T) {
 			}
 			d.set(nil)
 			replace("next")
-			if want := max(0, failed-maxLeftovers); len(d.files) != want {
+			if want := max(0, failed-maxUndeleted); len(d.files) != want {
 				t.Errorf("%d of %d files are left, want %d", len(d.files), failed, want)
 			}
 		})
