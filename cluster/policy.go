@@ -30,7 +30,7 @@ func (n *Node) denyIfKnownExhausted(r store.Request) (a answer, ok bool) {
 	now := n.now()
 	r.Op, r.MaxWait = store.Peek, 0
 	var v store.Verdict
-	n.store.DecideCopy(&r, now, &v)
+	n.store.DecideFromCopy(&r, now, &v)
 	isInBuckets := !v.Allowed && v.Reason != store.BySharedBucket
 	if !isInBuckets && !n.denials.LookupStale(&r, now, &v) {
 		return a, false
@@ -71,7 +71,7 @@ func (n *Node) applyPolicy(policy bucket.FailurePolicy, r store.Request, id tran
 // number of replicas.
 func (n *Node) decideByShare(r store.Request, now clock.Instant) (v store.Verdict) {
 	r.Rule = r.Rule.Share(n.replicaCount())
-	n.localShares.DecideCopy(&r, now, &v)
+	n.localShares.DecideFromCopy(&r, now, &v)
 	return v
 }
 

@@ -18,7 +18,7 @@ import (
 // bucket.ErrNoOwner means that the reset may be lost; try again. The other errors are
 // bucket.ErrClosed and those of Take.
 func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
-	deadline := time.Now().Add(n.lag.Stretch(changeTimeout))
+	deadline := time.Now().Add(n.lag.StretchTimeout(changeTimeout))
 	if _, err := n.sendChange(ctx, rule, key, store.Request{Op: store.Reset}); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func (f *forwarder) retry(ctx context.Context) (answer, error) {
 		if a := f.attemptChange(ctx); a.result == decided {
 			return a, nil
 		}
-		timeLeft := n.lag.Stretch(changeTimeout) - n.now().Sub(f.createdAt)
+		timeLeft := n.lag.StretchTimeout(changeTimeout) - n.now().Sub(f.createdAt)
 		if timeLeft < maxBackoff+n.config.RequestTimeout {
 			return answer{}, bucket.ErrNoOwner // not enough time for another attempt
 		}

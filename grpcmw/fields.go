@@ -33,8 +33,8 @@ func (req *request) rateLimitMetadata() metadata.MD {
 // addFields adds the policy and the remaining tokens of p to md. In the resulting list, the limit
 // that denied the call comes first, or else the limit with the fewest tokens left.
 func (req *request) addFields(md metadata.MD, p *middleware.Part[*Call]) {
-	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(req.InForce(p)).String()}
-	d := p.State()
+	md[fieldPolicy] = []string{ratelimitfields.Parse(md[fieldPolicy]...).AddPolicies(req.RuleInForce(p)).String()}
+	d := p.LatestDecision()
 	if d.BySlack { // only the key's owner knows how many tokens remain
 		return
 	}

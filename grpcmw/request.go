@@ -68,7 +68,7 @@ func (req *request) isUnseen(err error, code codes.Code) bool {
 		return true
 	}
 	if _, isStatus := status.FromError(err); !isStatus {
-		req.WarnUnseen("the handler has returned an error without a status. Return a status, or put the limit before the interceptor that makes one")
+		req.WarnStatusUnseen("the handler has returned an error without a status. Return a status, or put the limit before the interceptor that makes one")
 		return true
 	}
 	return false

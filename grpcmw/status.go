@@ -39,14 +39,14 @@ func undecidedStatus(err error) error {
 	if bad.FromCostFunc {
 		return status.Error(codes.InvalidArgument, "the cost of the call can't be determined")
 	}
-	return status.Error(codes.InvalidArgument, middleware.AppendMissingPart("the call does not identify its client", err))
+	return status.Error(codes.InvalidArgument, middleware.AppendMissingField("the call does not identify its client", err))
 }
 
 // deniedStatus returns the status for a denied call.
 func (req *request) deniedStatus(d *middleware.Denial) error {
 	longest := &req.Parts[d.Index].Decision
 	limit := longest.Limit
-	if d.Impossible {
+	if d.ExceedsCapacity {
 		return status.Errorf(codes.InvalidArgument, "the call costs more than the limit %q ever allows, which is %d; the call can never pass, so ask for less", limit, limit.Capacity())
 	}
 	var details []protoadapt.MessageV1
@@ -54,7 +54,7 @@ func (req *request) deniedStatus(d *middleware.Denial) error {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(after)})
 	}
 	code, text := codes.Unavailable, undecidedText
-	if !d.Undecided {
+	if !d.FailedClosed {
 		code, text = codes.ResourceExhausted, fmt.Sprint("rate limit exceeded: ", limit)
 		if d.Penalized {
 			text = fmt.Sprint("abnormal usage: ", limit)

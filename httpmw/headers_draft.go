@@ -70,7 +70,7 @@ func XRateLimit() XFields {
 // set sets the fields, unless the fields already show a limit with fewer tokens left.
 func (x XFields) set(h http.Header, d *bucket.Decision) {
 	if i := lowestRemainingLine(h.Values(x.Remaining), d); i >= 0 {
-		keepLine(h, i, x.Limit, x.Remaining, x.Reset)
+		keepOnlyHeaderLine(h, i, x.Limit, x.Remaining, x.Reset)
 		return
 	}
 	setCount(h, x.Limit, d.Limit.Capacity())
@@ -99,9 +99,9 @@ func lowestRemainingLine(lines []string, d *bucket.Decision) int {
 	return nearest
 }
 
-// keepLine reduces each named header to its line i. Headers can have several lines because a
+// keepOnlyHeaderLine reduces each named header to its line i. Headers can have several lines because a
 // reverse proxy appends to existing ones.
-func keepLine(h http.Header, i int, names ...string) {
+func keepOnlyHeaderLine(h http.Header, i int, names ...string) {
 	for _, name := range names {
 		if lines := h.Values(name); len(lines) > 1 {
 			h.Set(name, lines[min(i, len(lines)-1)])

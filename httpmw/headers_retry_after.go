@@ -13,7 +13,7 @@ import (
 // setRetryAfter sets Retry-After (RFC 9110, section 10.2.3) to the time after wait, rounded up, in
 // seconds or as a date. If the header already holds a later time, it is left unchanged.
 func setRetryAfter(h http.Header, wait time.Duration, asDate bool) {
-	if current := h[fieldRetryAfter]; len(current) > 0 && isLater(current[0], wait) {
+	if current := h[fieldRetryAfter]; len(current) > 0 && isRetryAfterLater(current[0], wait) {
 		return
 	}
 	if asDate {
@@ -23,8 +23,8 @@ func setRetryAfter(h http.Header, wait time.Duration, asDate bool) {
 	}
 }
 
-// isLater reports whether a Retry-After value is valid and more than d in the future.
-func isLater(value string, d time.Duration) bool {
+// isRetryAfterLater reports whether a Retry-After value is valid and more than d in the future.
+func isRetryAfterLater(value string, d time.Duration) bool {
 	if s, err := strconv.ParseUint(value, 10, 63); err == nil {
 		return int64(s) > ceilSeconds(d)
 	}

@@ -48,14 +48,14 @@ func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.D
 		penalized: d.Penalized,
 	}
 	switch {
-	case d.Undecided:
+	case d.FailedClosed:
 		why.Status = http.StatusServiceUnavailable
-	case d.Impossible:
+	case d.ExceedsCapacity:
 		// Send 400, because only a smaller request can pass, and clients would retry a 429 forever.
 		why.Status = http.StatusBadRequest
 	}
 	req.setHeaders(w.Header(), d)
-	if d.Impossible {
+	if d.ExceedsCapacity {
 		w.Header().Del("Retry-After") // another limit may have set it, but waiting can't help
 	}
 	if log := req.limits.service.Log(); log.Enabled(req, slog.LevelDebug) {
@@ -68,7 +68,7 @@ func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.D
 func (req *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
 	rs, protocol := &req.limits.responses, clientProtocol(r)
 	if rs.Refused != nil {
-		answer := &response{ResponseWriter: w, status: why.Status}
+		answer := &responseInterceptor{ResponseWriter: w, status: why.Status}
 		w.Header().Set("Cache-Control", "no-store")
 		rs.Refused(answer.writer(), r, why)
 		if answer.committed || protocol == plainHTTP {

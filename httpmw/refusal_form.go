@@ -46,8 +46,8 @@ func (rs *Responses) negotiateFormat(r *http.Request) bodyFormat {
 	return best
 }
 
-// acceptance is a client's preference for one format, from its Accept header.
-type acceptance struct {
+// formatPreference is a client's preference for one format, from its Accept header.
+type formatPreference struct {
 	weight      int // q value, in thousandths
 	specificity int // specificity of the matching media range, up to 4; 0 if none matched
 }
@@ -55,14 +55,14 @@ type acceptance struct {
 // parseAccept parses the lines of an Accept header. For each format, the most specific media range
 // applies. Parameters other than q and malformed elements are ignored. It avoids allocations, since
 // a client can send a long header.
-func parseAccept(lines []string) (accepted [len(mediaRanges)]acceptance) {
+func parseAccept(lines []string) (accepted [len(mediaRanges)]formatPreference) {
 	for _, line := range lines {
 		for element := range strings.SplitSeq(line, ",") {
 			media, params, _ := strings.Cut(element, ";")
 			media = strings.TrimSpace(media)
 			for f := range accepted {
 				for i, name := range mediaRanges[f] {
-					a := acceptance{specificity: len(mediaRanges[f]) - i}
+					a := formatPreference{specificity: len(mediaRanges[f]) - i}
 					if !strings.EqualFold(media, name) || a.specificity < accepted[f].specificity {
 						continue
 					}

@@ -47,7 +47,7 @@ func newProblem(why Refusal) problem {
 	case middleware.IsCostError(why.Err):
 		p.Detail = "the cost of the request can't be determined"
 	default:
-		p.Detail = middleware.AppendMissingPart("the request does not identify its client", why.Err)
+		p.Detail = middleware.AppendMissingField("the request does not identify its client", why.Err)
 	}
 	return p
 }

@@ -54,13 +54,13 @@ func statusOf(err error) int {
 
 // serve calls the handler for an admitted request.
 func (req *request) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	response := &response{ResponseWriter: w, request: req, status: http.StatusOK}
+	response := &responseInterceptor{ResponseWriter: w, request: req, status: http.StatusOK}
 	returned := false
 	defer req.release(response) // runs even if the CostAfter callback panics
 	defer func() {
-		req.end(response, returned)
+		req.settleAfterHandler(response, returned)
 		req.SettleHandlerCost()
-		copyBack(r, req.inner)
+		copyBackPatternAndForm(r, req.inner)
 	}()
 	next.ServeHTTP(response.writer(), req.inner)
 	returned = true
@@ -73,7 +73,7 @@ func (req *request) beginResponse(w http.ResponseWriter, status int) {
 	switch {
 	case status == http.StatusOK && protocolOf(h) != plainHTTP:
 		req.isStatusAtEnd = true
-	case req.mayBeReplaced(w):
+	case req.mayReplaceResponse(w):
 		req.tentativeStatus = status
 	default:
 		req.Settle(req.outcome(status, h))
@@ -81,9 +81,9 @@ func (req *request) beginResponse(w http.ResponseWriter, status int) {
 	req.setHeaders(h, nil)
 }
 
-// mayBeReplaced reports whether w may hold the response back, and send another at the deadline, as
+// mayReplaceResponse reports whether w may hold the response back, and send another at the deadline, as
 // http.TimeoutHandler does.
-func (req *request) mayBeReplaced(w http.ResponseWriter) bool {
+func (req *request) mayReplaceResponse(w http.ResponseWriter) bool {
 	if _, hasDeadline := req.Deadline(); !hasDeadline {
 		return false
 	}
@@ -96,12 +96,12 @@ func (req *request) mayBeReplaced(w http.ResponseWriter) bool {
 
 // onHijack is called in place of beginResponse when the handler takes over the connection.
 func (req *request) onHijack(h http.Header) {
-	req.WarnUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
+	req.WarnStatusUnseen("the handler has hijacked the connection. Let it call WriteHeader first, or use CostByHandler")
 	req.Settle(unseenOutcome(http.StatusSwitchingProtocols, h))
 }
 
-// end settles any remaining charges after the handler returns or panics.
-func (req *request) end(w *response, returned bool) {
+// settleAfterHandler settles any remaining charges after the handler returns or panics.
+func (req *request) settleAfterHandler(w *responseInterceptor, returned bool) {
 	h := w.Header()
 	switch {
 	case w.committed && !req.isSettlementDeferred():
@@ -113,7 +113,7 @@ func (req *request) end(w *response, returned bool) {
 	case req.isStatusAtEnd || h.Get(fieldGRPCStatus) != "":
 		req.Settle(req.rpcOutcome(h))
 	default:
-		req.WarnUnseen("the handler has written no response. Let it call WriteHeader; if a router writes the response later, put the limit around the router; " + fiberRemedy)
+		req.WarnStatusUnseen("the handler has written no response. Let it call WriteHeader; if a router writes the response later, put the limit around the router; " + fiberRemedy)
 		req.Settle(unseenOutcome(http.StatusOK, h))
 	}
 	if !w.committed {
@@ -140,7 +140,7 @@ func (req *request) outcome(status int, h http.Header) middleware.Outcome {
 func (req *request) rpcOutcome(h http.Header) middleware.Outcome {
 	status, ok := grpcStatus(h)
 	if !ok {
-		req.WarnUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
+		req.WarnStatusUnseen("the response has no Grpc-Status in its header or trailers, as in gRPC-Web and in streams of Connect. Use CostByHandler")
 		return unseenOutcome(http.StatusOK, h)
 	}
 	return req.outcome(status, h)
@@ -154,7 +154,7 @@ func unseenOutcome(status int, h http.Header) middleware.Outcome {
 const fiberRemedy = "with Fiber, use the native middleware in docs/http.md#fiber"
 
 // release frees the slots at the end of the request.
-func (req *request) release(w *response) {
+func (req *request) release(w *responseInterceptor) {
 	// Fiber's middleware adaptor calls the real handler only after the middleware returns without a
 	// response. There is no reliable signal for the end of such a request, so warn and release the
 	// slots now rather than leak them.
@@ -169,14 +169,14 @@ func (req *request) release(w *response) {
 func (req *request) setHeaders(h http.Header, denial *middleware.Denial) {
 	f := headerWriter{responses: &req.limits.responses, header: h}
 	for p := range req.ShownParts(denial) {
-		f.add(req.InForce(p), p.State())
+		f.add(req.RuleInForce(p), p.LatestDecision())
 	}
 	f.flush()
 }
 
-// copyBack copies to r the fields that the handler set on inner. An outer logger needs the pattern,
+// copyBackPatternAndForm copies to r the fields that the handler set on inner. An outer logger needs the pattern,
 // and http.Server needs the multipart form to remove its temporary files.
-func copyBack(r, inner *http.Request) {
+func copyBackPatternAndForm(r, inner *http.Request) {
 	if inner.Pattern != r.Pattern {
 		r.Pattern = inner.Pattern
 	}

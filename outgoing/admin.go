@@ -17,7 +17,7 @@ func (l limits) register() limits {
 		catalog.Add(l.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: providerKeySource()})
 		return rule
 	}
-	l.rule, l.requests, l.concurrent = register(l.rule), register(l.requests), register(l.concurrent)
+	l.rule, l.requestsRule, l.concurrencyRule = register(l.rule), register(l.requestsRule), register(l.concurrencyRule)
 	return l
 }
 

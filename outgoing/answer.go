@@ -2,8 +2,8 @@ package outgoing
 
 import "time"
 
-// answer is the result of one attempt to send a call.
-type answer struct {
+// tryResult is the result of one attempt to send a call.
+type tryResult struct {
 	outcome outcome
 	pause   time.Duration // how long the provider asked to wait, or 0
 }

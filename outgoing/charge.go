@@ -15,7 +15,7 @@ import (
 // charge waits for the call's tokens under Rule, and for its turn under Requests. It avoids waiting
 // after that turn, because calls that Requests has spaced out would bunch up again.
 func (c *call) charge(ctx context.Context) error {
-	if c.requests == nil {
+	if c.requestsRule == nil {
 		return c.waitForTokens(ctx)
 	}
 	if !c.areRequestsScarcer(ctx) {
@@ -50,7 +50,7 @@ func (c *call) chargeTokensFirst(ctx context.Context) error {
 
 // areRequestsScarcer reports whether Requests is more likely than Rule to deny the call.
 func (c *call) areRequestsScarcer(ctx context.Context) bool {
-	requests, left := c.peek(ctx, c.requests, 1), time.Until(c.deadline)
+	requests, left := c.peek(ctx, c.requestsRule, 1), time.Until(c.deadline)
 	if requests.RetryAfter > left {
 		return true
 	}
@@ -86,7 +86,7 @@ func (c *call) waitForTokens(ctx context.Context) (err error) {
 }
 
 func (c *call) waitForRequestTurn(ctx context.Context) (err error) {
-	c.requestReceipt, err = c.wait(ctx, c.requests, 1)
+	c.requestReceipt, err = c.wait(ctx, c.requestsRule, 1)
 	return err
 }
 

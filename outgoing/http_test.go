@@ -52,7 +52,7 @@ func (b *countedBody) Close() error {
 	return nil
 }
 
-func answer(status int, fields ...string) http.Response {
+func tryResult(status int, fields ...string) http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
 		h.Add(fields[i], fields[i+1])
@@ -61,8 +61,8 @@ func answer(status int, fields ...string) http.Response {
 }
 
 var (
-	busy = answer(429, "Retry-After", "2")
-	fine = answer(200)
+	busy = tryResult(429, "Retry-After", "2")
+	fine = tryResult(200)
 )
 
 // forgetful is a Limiter that loses all blocks.
@@ -103,10 +103,10 @@ func TestTransport(t *testing.T) {
 	}{
 		"no pause":               {answers: []http.Response{fine}, statuses: []int{200, 200}, times: times{0, 0}},
 		"refused twice":          {answers: []http.Response{busy, busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 4 * s, 4 * s}},
-		"unavailable":            {answers: []http.Response{answer(503, "Retry-After", "1"), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
-		"refused without a time": {answers: []http.Response{answer(429), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
-		"no tokens left":         {answers: []http.Response{answer(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 0}},
-		"a shorter pause later": {answers: []http.Response{answer(429, "Retry-After", "9"), answer(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 10 * s},
+		"unavailable":            {answers: []http.Response{tryResult(503, "Retry-After", "1"), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
+		"refused without a time": {answers: []http.Response{tryResult(429), fine}, statuses: []int{200, 200}, times: times{0, s, s}},
+		"no tokens left":         {answers: []http.Response{tryResult(200, "RateLimit", `"a";r=0;t=3`), fine}, statuses: []int{200, 200}, times: times{0, 0}},
+		"a shorter pause later": {answers: []http.Response{tryResult(429, "Retry-After", "9"), tryResult(429, "Retry-After", "1"), fine}, statuses: []int{429, 200}, times: times{0, 9 * s, 10 * s},
 			timeout: 5 * s},
 		"body": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, 2 * s, 2 * s},
 			body: func() io.Reader { return bytes.NewReader([]byte("question")) }},
@@ -127,7 +127,7 @@ func TestTransport(t *testing.T) {
 			change: func(t *outgoing.Transport) { t.MaxPause, t.Pause = s, nil }},
 		"MaxPause": {answers: []http.Response{busy, fine}, statuses: []int{200, 200}, times: times{0, s, s},
 			change: func(t *outgoing.Transport) { t.MaxPause = s }},
-		"Pause": {answers: []http.Response{answer(403, "X-Wait", "4s"), fine}, statuses: []int{200, 200}, times: times{0, 4 * s, 4 * s},
+		"Pause": {answers: []http.Response{tryResult(403, "X-Wait", "4s"), fine}, statuses: []int{200, 200}, times: times{0, 4 * s, 4 * s},
 			change: func(t *outgoing.Transport) {
 				t.Pause = func(w *http.Response) time.Duration {
 					d, _ := time.ParseDuration(w.Header.Get("X-Wait"))
@@ -261,7 +261,7 @@ func TestRefusalWithASlowBody(t *testing.T) {
 
 // A request is sent again only if the user has asked for that, and only if it is safe.
 func TestOnlySafeRequestsAreResent(t *testing.T) {
-	refusals := []http.Response{busy, answer(503, "Retry-After", "1"), answer(429), answer(403, "Retry-After", "1")}
+	refusals := []http.Response{busy, tryResult(503, "Retry-After", "1"), tryResult(429), tryResult(403, "Retry-After", "1")}
 	for _, tt := range []struct {
 		method, key    string
 		maxTries, sent int
@@ -290,7 +290,7 @@ func TestLongPause(t *testing.T) {
 	for _, pause := range []time.Duration{3 * time.Minute, 50 * time.Minute, 24 * time.Hour} {
 		for _, losesBlocks := range []bool{false, true} {
 			withNode(t, func(t *testing.T, node *cluster.Node) {
-				p := &provider{answers: []http.Response{answer(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
+				p := &provider{answers: []http.Response{tryResult(429, "Retry-After", fmt.Sprint(pause.Seconds())), fine}, began: time.Now()}
 				newClient := func(l bucket.Limiter) *http.Client {
 					return &http.Client{Transport: &outgoing.Transport{Limiter: l, Rule: bucket.MustRule("provider", "10/second"), Base: p, MaxTries: 5, Pause: outgoing.RetryAfter, MaxPause: bucket.Day}}
 				}
@@ -344,12 +344,12 @@ func TestTokensAndRequests(t *testing.T) {
 		tokens, requests int64
 	}{
 		"accepted":              {[]http.Response{fine}, 1500, 1},
-		"refused four times":    {[]http.Response{busy, busy, answer(429), answer(503, "Retry-After", "1"), fine}, 1500, 5},
+		"refused four times":    {[]http.Response{busy, busy, tryResult(429), tryResult(503, "Retry-After", "1"), fine}, 1500, 5},
 		"never accepted":        {[]http.Response{busy, busy}, 0, 2},
-		"accepted, none left":   {[]http.Response{answer(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
-		"failed, then accepted": {[]http.Response{answer(504), fine}, 5500, 2},
-		"failed, none left":     {[]http.Response{answer(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 0, 1},
-		"overloaded":            {[]http.Response{answer(529, "Retry-After", "1")}, 0, 1},
+		"accepted, none left":   {[]http.Response{tryResult(200, "RateLimit", `"a";r=0;t=3`)}, 1500, 1},
+		"failed, then accepted": {[]http.Response{tryResult(504), fine}, 5500, 2},
+		"failed, none left":     {[]http.Response{tryResult(500, "X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "30")}, 0, 1},
+		"overloaded":            {[]http.Response{tryResult(529, "Retry-After", "1")}, 0, 1},
 		"no turn as a request":  {slices.Repeat([]http.Response{busy}, 12), 0, 10},
 	} {
 		t.Run(name, func(t *testing.T) {

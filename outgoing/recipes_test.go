@@ -297,7 +297,7 @@ func TestRefusedClientStopsNobodyElse(t *testing.T) {
 		type isRefused struct{}
 		c := newCallers(s, overHTTP("20/second burst 1"), func(ctx context.Context) error {
 			if ctx.Value(isRefused{}) != nil {
-				return refusedWith(answer(429, "Retry-After", "60"))
+				return refusedWith(tryResult(429, "Retry-After", "60"))
 			}
 			return nil
 		})
@@ -381,7 +381,7 @@ func TestOutageOfAModel(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
 		transport := modelTransport(node, "large")
 		transport.Rule = bucket.MustRule("model tokens", "500000/day calendar")
-		call, began := post(transport, 30*time.Second, 2000, refusing(answer(500))), time.Now()
+		call, began := post(transport, 30*time.Second, 2000, refusing(tryResult(500))), time.Now()
 		for range 5*500 + 5 { // what Requests allows in five minutes
 			_ = call(t.Context())
 		}
@@ -406,7 +406,7 @@ func TestPauseUnderAStricterLimit(t *testing.T) {
 				return nil
 			}
 			refusals.Add(1)
-			return refusedWith(answer(429, "Retry-After", strconv.Itoa(60-second%60)))
+			return refusedWith(tryResult(429, "Retry-After", strconv.Itoa(60-second%60)))
 		})
 		defer c.running.Wait()
 		answers := c.offer(10, 5*time.Minute)
@@ -429,7 +429,7 @@ func TestPauseDuringABan(t *testing.T) {
 				return nil
 			}
 			refusals.Add(1)
-			return refusedWith(answer(429, "Retry-After", strconv.Itoa(int(time.Until(end).Seconds()))))
+			return refusedWith(tryResult(429, "Retry-After", strconv.Itoa(int(time.Until(end).Seconds()))))
 		})
 		for i := range 10 {
 			c.running.Go(func() {
@@ -471,7 +471,7 @@ func TestFallbackToAnotherModel(t *testing.T) {
 			transport.Base, transport.MaxWait = answering(w, http.NoBody), 3*time.Second
 			return (&http.Client{Transport: transport}).Get("https://api.example.com")
 		}
-		if !shouldFallBack(ask("large", answer(429, "Retry-After", "86400"))) {
+		if !shouldFallBack(ask("large", tryResult(429, "Retry-After", "86400"))) {
 			t.Error("no fallback after a 429")
 		}
 		if shouldFallBack(ask("large", fine)) {

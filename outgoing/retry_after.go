@@ -46,9 +46,9 @@ func RetryAfter(r *http.Response) time.Duration {
 	switch reset := untilReset(r); {
 	case reset > 0:
 		return reset
-	case isSecondaryLimit(r):
+	case isGitHubSecondaryLimit(r):
 		return time.Minute
-	case r.StatusCode == http.StatusTooManyRequests && !isLockTimeout(r):
+	case r.StatusCode == http.StatusTooManyRequests && !isStripeLockTimeout(r):
 		return time.Second
 	}
 	return 0
@@ -183,9 +183,9 @@ func parsePairs(list, separator string) map[string]string {
 
 func isFromGitHub(r *http.Response) bool { return r.Header.Get("X-GitHub-Request-Id") != "" }
 
-// isSecondaryLimit reports whether r is a refusal under GitHub's secondary rate limit, rather than
+// isGitHubSecondaryLimit reports whether r is a refusal under GitHub's secondary rate limit, rather than
 // for a missing permission. It reads the start of the body, and puts it back for the caller.
-func isSecondaryLimit(r *http.Response) bool {
+func isGitHubSecondaryLimit(r *http.Response) bool {
 	looksLikeGitHub := isFromGitHub(r) || r.Header.Get("X-RateLimit-Remaining") != ""
 	if !looksLikeGitHub || r.Body == nil {
 		return false
@@ -198,9 +198,9 @@ func isSecondaryLimit(r *http.Response) bool {
 	return bytes.Contains(start, []byte("secondary rate limit"))
 }
 
-// isLockTimeout reports whether a 429 is Stripe's answer for one busy object, which concerns no
+// isStripeLockTimeout reports whether a 429 is Stripe's answer for one busy object, which concerns no
 // other request.
-func isLockTimeout(r *http.Response) bool {
+func isStripeLockTimeout(r *http.Response) bool {
 	return r.Header.Get("Stripe-Version") != "" && r.Header.Get("Stripe-Rate-Limited-Reason") == ""
 }
 

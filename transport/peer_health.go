@@ -96,7 +96,7 @@ func (p *Peer) state(now clock.Instant) State {
 		return Connecting
 	case p.stream == nil:
 		return Disconnected
-	case len(p.sent) > 0 && now.Sub(p.silenceStart) > p.config.Lag.Stretch(3*p.config.Silence):
+	case len(p.sent) > 0 && now.Sub(p.silenceStart) > p.config.Lag.StretchTimeout(3*p.config.Silence):
 		return Unresponsive
 	case p.silent:
 		return Silent

@@ -66,7 +66,7 @@ func (p *Peer) discountPause() {
 	late := max(0, now.Sub(p.timerDue))
 	p.silenceStart = min(p.silenceStart.Add(late), max(p.silenceStart, now))
 	p.mu.Unlock()
-	p.config.Lag.CatchUp(late)
+	p.config.Lag.YieldAfterTimer(late)
 }
 
 // onTimer fails expired requests, checks for silence, and rearms the timer.
@@ -88,7 +88,7 @@ func (p *Peer) checkSilence(now clock.Instant) {
 	if len(p.sent) == 0 {
 		return
 	}
-	silentAt := p.silenceStart.Add(p.config.Lag.Stretch(p.config.Silence))
+	silentAt := p.silenceStart.Add(p.config.Lag.StretchTimeout(p.config.Silence))
 	hangUpAt := p.silenceStart.Add(max(hangUpTimeout, p.config.Silence, 2*p.Grace()))
 	switch {
 	case now < silentAt:

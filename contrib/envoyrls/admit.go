@@ -89,11 +89,11 @@ func (s *Service) charge(ctx context.Context, parts []part) admission {
 	}
 	for i, p := range limited {
 		decided := req.Parts[i]
-		p.Rule, p.decision, p.isHidden = req.InForce(decided), decided.Decision, !req.IsShown(decided)
+		p.Rule, p.decision, p.isHidden = req.RuleInForce(decided), decided.Decision, !req.IsShown(decided)
 		if !decided.Decided {
 			p.err = errSkipped
 		}
-		if p.timing == middleware.Later {
+		if p.timing == middleware.KnownLater {
 			restorePeekedToken(&p.decision)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // inferred from the value itself.
 func canonical(key, value string) string {
 	if address, ok := clientaddr.Parse(value); ok {
-		return clientaddr.Embedded(address).String()
+		return clientaddr.UnwrapIPv4(address).String()
 	}
 	switch {
 	case isPath(key, value):

@@ -21,7 +21,7 @@ const maxHits = 1 << 40
 type part struct {
 	Match
 	tokens   int64 // cost of the descriptor; negative for a refund
-	timing   middleware.Timing
+	timing   middleware.CostTiming
 	decision bucket.Decision
 	isHidden bool  // the response omits the limit, as in shadow mode
 	err      error // if non-nil, decision is invalid
@@ -72,11 +72,11 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor) int64 {
 // timing infers when a descriptor's cost is incurred. The protocol doesn't say whether Envoy is
 // asking before a request or reporting after it. Only a descriptor's own hits_addend can come from
 // the response, so a value above 1 there is treated as already incurred, unless marked otherwise.
-func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.Timing {
+func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.CostTiming {
 	isReported := d.GetHitsAddend() != nil && !s.isKnownInAdvance(ctx, d)
 	switch {
 	case tokens == 0:
-		return middleware.Later
+		return middleware.KnownLater
 	case tokens < 0, tokens > 1 && isReported:
 		return middleware.Incurred
 	}

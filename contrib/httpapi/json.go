@@ -123,7 +123,7 @@ func statusOf(denial *middleware.Denial) int {
 	switch {
 	case denial == nil:
 		return http.StatusOK
-	case denial.Undecided:
+	case denial.FailedClosed:
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusTooManyRequests
@@ -132,9 +132,9 @@ func statusOf(denial *middleware.Denial) int {
 // setHeaders sets the same rate limit headers as package httpmw.
 func setHeaders(h http.Header, req *middleware.RemoteRequest, denial *middleware.Denial) {
 	for p := range req.ShownParts(denial) {
-		httpmw.SetHeaders(h, req.InForce(p), *p.State())
+		httpmw.SetHeaders(h, req.RuleInForce(p), *p.LatestDecision())
 	}
-	if denial != nil && denial.Impossible {
+	if denial != nil && denial.ExceedsCapacity {
 		h.Del("Retry-After") // another limit may have set it, but waiting would not help
 	}
 }

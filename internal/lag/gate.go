@@ -44,7 +44,7 @@ type Gate struct {
 func (g *Gate) IsOpen() bool {
 	// Stay closed while callers wait long: the run queue is then short only because the gate holds
 	// the backlog.
-	hasBacklog := g.peakWait.Get() >= starvedDelay
+	hasBacklog := g.peakWait.Get() >= starvationThreshold
 	return !hasBacklog && !g.Monitor.IsStarved()
 }
 

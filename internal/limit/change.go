@@ -27,11 +27,11 @@ type Bucket struct {
 // ConvertedTo returns the bucket converted to the limit p. If the usage exceeds p's capacity, the
 // bucket keeps its former capacity, so that the excess isn't a debt, and takes p's rate only if
 // that refills it sooner.
-func (b Bucket) Under(p *Part, t Time) Bucket {
+func (b Bucket) ConvertedTo(p *Part, t Time) Bucket {
 	if b.IsFull(t.Now) {
 		return Bucket{Part: p}
 	}
-	if b.IsUnder(p) {
+	if b.HasLimit(p) {
 		return b
 	}
 	fits := b.Used(t) <= p.Spec.Burst
@@ -63,15 +63,15 @@ func (p *Part) withCapacity(tokens int64) *Part {
 	return &rule.Parts[0]
 }
 
-// IsUnder reports whether the bucket's own limit has the same Spec as p.
-func (b Bucket) IsUnder(p *Part) bool { return b.Part != nil && b.Part.SameSpec(p) }
+// HasLimit reports whether the bucket's own limit has the same Spec as p.
+func (b Bucket) HasLimit(p *Part) bool { return b.Part != nil && b.Part.SameSpec(p) }
 
 // Take charges n tokens if p allows them, and otherwise returns the nanoseconds to wait. Unlike
 // Part.Take, it handles a bucket that is still under a former limit. After a denial, next has the
 // same usage as b, and is under whichever limit lets the request pass sooner.
 func (b Bucket) Take(p *Part, n int64, t Time) (next Bucket, wait int64) {
-	next = b.Under(p, t)
-	if b.IsFull(t.Now) || b.IsUnder(p) {
+	next = b.ConvertedTo(p, t)
+	if b.IsFull(t.Now) || b.HasLimit(p) {
 		next.State, wait = p.Take(next.State, n, t)
 		return next, wait
 	}
@@ -98,11 +98,11 @@ func (b Bucket) Charge(n int64, t Time) Bucket {
 // bucket moved between replicas: the transit time shifts its window, so a charge from the start of
 // the window seems to belong to the previous one.
 func (b Bucket) MayIgnoreRefund(r Receipt, t Time) bool {
-	if !r.HasMoved || b.IsFull(t.Now) || b.Part.IsSteady() {
+	if !r.HasMoved || b.IsFull(t.Now) || b.Part.RefillsSteadily() {
 		return false
 	}
 	younger := r
-	younger.Age = max(0, r.Age-time.Duration(maxTransit))
+	younger.Age = max(0, r.Age-time.Duration(maxTransitNanos))
 	usedAfter := func(r Receipt) int64 { return b.Part.Used(b.Part.Refund(b.State, r.Tokens, r, t), t) }
 	return usedAfter(younger) < usedAfter(r)
 }
@@ -120,7 +120,7 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 		// bucket could refill much faster.
 		return b.Charge(n, t)
 	}
-	current := b.Under(p, t)
+	current := b.ConvertedTo(p, t)
 	charged := current.Charge(n, t)
 	fits := n <= p.Spec.Burst-current.Used(t)
 	if fits || r.Tokens == 0 {
@@ -135,7 +135,7 @@ func (b Bucket) Settle(p *Part, n int64, r Receipt, t Time) Bucket {
 	if p.CanOwe() && charged.FullAt <= own.FullAt {
 		return charged
 	}
-	return own.Under(p, t)
+	return own.ConvertedTo(p, t)
 }
 
 // Used returns the usage in tokens.
@@ -154,9 +154,9 @@ func (b Bucket) Debt(t Time) int64 {
 	return max(0, b.Used(t)-b.Part.Spec.Burst)
 }
 
-// Left returns the number of whole tokens that the bucket has under p, and the nanoseconds until
+// Remaining returns the number of whole tokens that the bucket has under p, and the nanoseconds until
 // it is full.
-func (b Bucket) Left(p *Part, t Time) (remaining, reset int64) {
+func (b Bucket) Remaining(p *Part, t Time) (remaining, reset int64) {
 	if b.IsFull(t.Now) {
 		return p.Spec.Burst, 0
 	}
@@ -165,7 +165,7 @@ func (b Bucket) Left(p *Part, t Time) (remaining, reset int64) {
 
 // Merge returns the bucket with the larger usage, which keeps its own limit.
 func (b Bucket) Merge(other Bucket, t Time) Bucket {
-	if other.Part != nil && b.IsUnder(other.Part) {
+	if other.Part != nil && b.HasLimit(other.Part) {
 		return Bucket{b.Part, b.Part.Merge(b.State, other.State, t)}
 	}
 	order := cmp.Or(cmp.Compare(b.Used(t), other.Used(t)), cmp.Compare(b.FullAt, other.FullAt))
@@ -175,21 +175,21 @@ func (b Bucket) Merge(other Bucket, t Time) Bucket {
 	return b
 }
 
-// covers reports whether p has at least the capacity and the rate of q, and can have a debt.
-func (p *Part) covers(q *Part) bool {
+// isAtLeastAsLoose reports whether p has at least the capacity and the rate of q, and can have a debt.
+func (p *Part) isAtLeastAsLoose(q *Part) bool {
 	rate := func(s Spec) float64 { return float64(s.Count) / float64(s.Per) }
 	return p.CanOwe() && p.Spec.Burst >= q.Spec.Burst && rate(p.Spec) >= rate(q.Spec)
 }
 
-// Covers reports whether r has the same limits as former, each with at least the former capacity
+// IsAtLeastAsLoose reports whether r has the same limits as former, each with at least the former capacity
 // and rate, and whether all can have a debt. Penalties don't matter.
-func (r *Rule) Covers(former *Rule) bool {
+func (r *Rule) IsAtLeastAsLoose(former *Rule) bool {
 	limits, formerLimits := r.Parts[:len(r.Parts)-r.Penalties], former.Parts[:len(former.Parts)-former.Penalties]
 	if len(limits) != len(formerLimits) {
 		return false
 	}
 	for _, q := range formerLimits {
-		if !slices.ContainsFunc(limits, func(p Part) bool { return p.ID == q.ID && p.covers(&q) }) {
+		if !slices.ContainsFunc(limits, func(p Part) bool { return p.ID == q.ID && p.isAtLeastAsLoose(&q) }) {
 			return false
 		}
 	}

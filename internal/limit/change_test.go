@@ -72,7 +72,7 @@ func TestChangeLocksNobodyOut(t *testing.T) {
 		for {
 			next, wait := b.Take(changed, n, at(now))
 			if wait == 0 {
-				if used := next.Used(at(now)); used > changed.Spec.Burst || !next.IsUnder(changed) {
+				if used := next.Used(at(now)); used > changed.Spec.Burst || !next.HasLimit(changed) {
 					t.Fatalf("%+v to %+v: passed with %d tokens used", old.Spec, changed.Spec, used)
 				}
 				return
@@ -150,7 +150,7 @@ func TestAlternatingLimitsCreateNoTokens(t *testing.T) {
 	rate := func(p *Part) float64 { return float64(p.Spec.Count) / float64(shortestWindow(p.Spec)) }
 	forAllPairs(t, func(t *testing.T, random *rand.Rand, a, b *Part) {
 		burst, mostRate := float64(max(a.Spec.Burst, b.Spec.Burst)), max(rate(a), rate(b))
-		if !a.IsSteady() || !b.IsSteady() {
+		if !a.RefillsSteadily() || !b.RefillsSteadily() {
 			burst *= 2
 		}
 		if hasOwnBoundaries(a.Spec, b.Spec) || hasOwnBoundaries(b.Spec, a.Spec) {
@@ -165,7 +165,7 @@ func TestAlternatingLimitsCreateNoTokens(t *testing.T) {
 			now, owed = now+passed, max(0, owed-mostRate*float64(passed))
 			for range 3 {
 				p := parts[random.IntN(2)]
-				n, _ := bucket.Under(p, at(now)).Left(p, at(now))
+				n, _ := bucket.ConvertedTo(p, at(now)).Remaining(p, at(now))
 				var wait int64
 				if bucket, wait = bucket.Take(p, max(1, n), at(now)); wait == 0 {
 					owed += float64(max(1, n))
@@ -227,7 +227,7 @@ func TestChangedPeriod(t *testing.T) {
 	} {
 		old, changed := newPart(t, Spec{Kind: c.kind, Count: 10, Per: 5 * second}), newPart(t, Spec{Kind: c.kind, Count: 10, Per: c.per})
 		b, _ := Bucket{}.Take(old, 1, at(0))
-		if _, reset := b.Under(changed, at(second)).Left(changed, at(second)); reset != c.want {
+		if _, reset := b.ConvertedTo(changed, at(second)).Remaining(changed, at(second)); reset != c.want {
 			t.Errorf("%+v: Left() reports full after %v, want %v", c, time.Duration(reset), time.Duration(c.want))
 		}
 	}
@@ -246,7 +246,7 @@ func TestSettlementIsChargedInFull(t *testing.T) {
 		b, now := randomBucket(random, small)
 		for _, cost := range []int64{5e4, 5e6, 2e7} {
 			got := b.Settle(large, cost, Receipt{Tokens: 1}, at(now)).Used(at(now))
-			if want := b.Under(large, at(now)).Used(at(now)) + cost; got < want {
+			if want := b.ConvertedTo(large, at(now)).Used(at(now)) + cost; got < want {
 				t.Fatalf("%+v and %+v: %d tokens used, want %d", small.Spec, large.Spec, got, want)
 			}
 		}

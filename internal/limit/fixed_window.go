@@ -39,7 +39,7 @@ func (f *fixedWindow) Charge(s State, n int64, t Time) State {
 func (f *fixedWindow) AddLate(s, late State, n int64, t Time) State {
 	_, lateEnd := f.current(late, t)
 	if s.IsFull(t.Now) {
-		if !f.FollowsClock() && s.FullAt > 0 && f.isEarlierWindow(s.FullAt-(lateEnd-f.Per)) {
+		if !f.FollowsWallClock() && s.FullAt > 0 && f.isEarlierWindow(s.FullAt-(lateEnd-f.Per)) {
 			return s // forgive the charges: some may belong to the window that ended
 		}
 		return f.state(n, lateEnd, t)
@@ -76,7 +76,7 @@ func (f *fixedWindow) Convert(s State, from *Part, t Time) State {
 	case withNewCount == f.Spec:
 		// Only Count or Burst changed. Keep the window's end rather than recompute it from this
 		// replica's clock.
-	case f.FollowsClock() || old.FollowsClock():
+	case f.FollowsWallClock() || old.FollowsWallClock():
 		// Don't keep the old start: a clock-aligned window began before its first request, so
 		// counting from there would return tokens for a time in which they weren't used.
 		end = t.Now + f.timeLeft(t)

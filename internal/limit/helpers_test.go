@@ -105,5 +105,5 @@ func drawState(t *rapid.T, p *Part) (s State, now int64) {
 	return s, now
 }
 
-// Left is Bucket.Left for a state under p.
-func (p *Part) Left(s State, t Time) (remaining, reset int64) { return Bucket{p, s}.Left(p, t) }
+// Left is Bucket.Remaining for a state under p.
+func (p *Part) Left(s State, t Time) (remaining, reset int64) { return Bucket{p, s}.Remaining(p, t) }

@@ -47,7 +47,7 @@ func TestLeastWait(t *testing.T) {
 			return
 		}
 		_, longer := p.Take(s, n+more, at(now))
-		if least := p.LeastWait(more, longer, at(now)); least > wait {
+		if least := p.WaitLowerBound(more, longer, at(now)); least > wait {
 			t.Errorf("%d tokens are there in %d ns, but the least wait is %d ns", n, wait, least)
 		}
 	})

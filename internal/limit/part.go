@@ -23,7 +23,7 @@ type Part struct {
 func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 
 // DelaysRequests reports whether an allowed request must wait for its turn, as in a leaky bucket.
-func (p *Part) Queues() bool { return p.Spec.Kind == LeakyBucket }
+func (p *Part) DelaysRequests() bool { return p.Spec.Kind == LeakyBucket }
 
 // ExtraBytes returns the maximum memory that a state uses beyond the State struct.
 func (p *Part) ExtraBytes() int {
@@ -36,11 +36,15 @@ func (p *Part) ExtraBytes() int {
 // CanOwe reports whether the bucket can have a debt.
 func (p *Part) CanOwe() bool { return p.Spec.Kind != SlidingLog && p.Spec.Count > 0 }
 
-// OpensWindows reports whether a full bucket begins a fixed window with its next charge.
-func (p *Part) OpensWindows() bool { return p.Spec.Kind == FixedWindow && !p.Spec.FollowsClock() }
+// StartsWindowOnCharge reports whether a full bucket begins a fixed window with its next charge.
+func (p *Part) StartsWindowOnCharge() bool {
+	return p.Spec.Kind == FixedWindow && !p.Spec.FollowsWallClock()
+}
 
-// IsSteady reports whether tokens come back singly, at equal intervals.
-func (p *Part) IsSteady() bool { return p.Spec.Kind == TokenBucket || p.Spec.Kind == LeakyBucket }
+// RefillsSteadily reports whether tokens come back singly, at equal intervals.
+func (p *Part) RefillsSteadily() bool {
+	return p.Spec.Kind == TokenBucket || p.Spec.Kind == LeakyBucket
+}
 
 // Take charges n tokens if the bucket has n tokens. Then wait is 0. Otherwise next is s, and
 // wait is the time in nanoseconds until the same request can pass, or math.MaxInt64 if
@@ -56,17 +60,17 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	return p.Charge(s, n, t), 0
 }
 
-// LeastWait derives a lower bound for a denied request's wait from the denial of a larger request.
+// WaitLowerBound derives a lower bound for a denied request's wait from the denial of a larger request.
 // more is the difference in tokens, and wait is the larger request's wait at t, in nanoseconds. The
 // bucket must lack the tokens for both requests at t. The result is 0 if no bound follows.
-func (p *Part) LeastWait(more, wait int64, t Time) int64 {
+func (p *Part) WaitLowerBound(more, wait int64, t Time) int64 {
 	window, isFixed := p.Algorithm.(*fixedWindow)
 	switch {
 	case p.Spec.Count == 0:
 		return wait
 	case wait == math.MaxInt64 || more > p.Spec.Burst:
 		return 0
-	case p.IsSteady():
+	case p.RefillsSteadily():
 		return max(0, wait-p.Charge(State{}, more, Time{}).FullAt)
 	case isFixed && p.Spec.Calendar: // calendar windows vary in length, so look up this one's end
 		return min(wait, window.timeLeft(t))

@@ -14,7 +14,7 @@ const (
 // time. Only aligned and calendar fixed windows change: their end follows the new clock.
 func (p *Part) Realign(s State, step int64, t Time) State {
 	f, ok := p.Algorithm.(*fixedWindow)
-	if !ok || !f.FollowsClock() {
+	if !ok || !f.FollowsWallClock() {
 		return s
 	}
 	used, end := f.current(s, t)

@@ -63,7 +63,7 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 		}
 		p.spec = unique.Make(p.Spec)
 		r.IsLowPriority = r.IsLowPriority || p.Reserved > 0
-		p.code(&encoded, &isPenalty)
+		p.encodeOrDecode(&encoded, &isPenalty)
 	}
 	r.Encoded = string(encoded.B)
 	return r, nil

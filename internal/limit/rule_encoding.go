@@ -13,7 +13,7 @@ import (
 const MaxRuleBytes = 1 + MaxParts*(8+4*binary.MaxVarintLen64+6+maxZoneLen)
 
 // encodeOrDecode writes p to c in the format of Rule.Encoded, or reads it if c.Reading is set.
-func (p *Part) code(c *wire.Codec, isPenalty *bool) {
+func (p *Part) encodeOrDecode(c *wire.Codec, isPenalty *bool) {
 	wire.Fixed(c, &p.ID)
 	wire.Number(c, &p.Spec.Kind)
 	wire.Flag(c, isPenalty)
@@ -42,7 +42,7 @@ func DecodeRule(b []byte) (*Rule, error) {
 	for len(c.B) > 0 && len(parts) < MaxParts {
 		var p Part
 		var isPenalty bool
-		p.code(&c, &isPenalty)
+		p.encodeOrDecode(&c, &isPenalty)
 		if isPenalty {
 			penalties++
 		}

@@ -242,7 +242,7 @@ func TestCovers(t *testing.T) {
 		"a log":         {rule(Spec{Kind: SlidingLog, Count: 20, Per: 100, Burst: 20}), false},
 		"one more":      {rule(former, former), false},
 	} {
-		if got := tt.next.Covers(rule(former)); got != tt.want {
+		if got := tt.next.IsAtLeastAsLoose(rule(former)); got != tt.want {
 			t.Errorf("%s: Covers() = %t, want %t", name, got, tt.want)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 type slidingLog struct{ Spec }
 
 func (l *slidingLog) TimeUntilUsage(s State, used int64, t Time) int64 {
-	log := l.current(s, t)
+	log := l.unexpired(s, t)
 	excess := int64(len(log)) - used
 	if excess <= 0 {
 		return 0
@@ -20,22 +20,22 @@ func (l *slidingLog) TimeUntilUsage(s State, used int64, t Time) int64 {
 
 // Charge charges as many of the n tokens as the bucket has.
 func (l *slidingLog) Charge(s State, n int64, t Time) State {
-	log := l.current(s, t)
+	log := l.unexpired(s, t)
 	return l.append(log, min(n, l.Count-int64(len(log))), t)
 }
 
 // AddLate adds the oldest tokens of late with their times, as far as the log has room.
 func (l *slidingLog) AddLate(s, late State, n int64, t Time) State {
-	log := l.current(s, t)
+	log := l.unexpired(s, t)
 	room := max(0, l.Count-int64(len(log)))
-	merged := slices.Concat(log, l.current(late, t)[:min(n, room)])
+	merged := slices.Concat(log, l.unexpired(late, t)[:min(n, room)])
 	slices.Sort(merged)
 	return l.state(merged)
 }
 
 // Refund removes the tokens whose times are nearest to the time of the charge.
 func (l *slidingLog) Refund(s State, n int64, r Receipt, t Time) State {
-	log := l.current(s, t)
+	log := l.unexpired(s, t)
 	if int64(r.Age) >= l.Per {
 		return s
 	}
@@ -52,7 +52,7 @@ func (l *slidingLog) Refund(s State, n int64, r Receipt, t Time) State {
 	return l.state(slices.Concat(log[:from], log[to:]))
 }
 
-func (l *slidingLog) Used(s State, t Time) int64 { return int64(len(l.current(s, t))) }
+func (l *slidingLog) Used(s State, t Time) int64 { return int64(len(l.unexpired(s, t))) }
 
 // Convert keeps the times of the tokens.
 func (l *slidingLog) Convert(s State, from *Part, t Time) State {
@@ -60,11 +60,11 @@ func (l *slidingLog) Convert(s State, from *Part, t Time) State {
 	if !ok {
 		return l.append(nil, min(from.Used(s, t), maxLogLen), t)
 	}
-	return l.state(l.current(l.state(old.current(s, t)), t))
+	return l.state(l.unexpired(l.state(old.unexpired(s, t)), t))
 }
 
-// current returns the log without its expired entries.
-func (l *slidingLog) current(s State, t Time) Log {
+// unexpired returns the log without its expired entries.
+func (l *slidingLog) unexpired(s State, t Time) Log {
 	log := s.Log.times()
 	return log[sort.Search(len(log), func(i int) bool { return log[i]+l.Per > t.Now }):]
 }

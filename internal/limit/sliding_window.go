@@ -15,12 +15,12 @@ type windowPair struct {
 }
 
 func (w *slidingWindow) TimeUntilUsage(s State, used int64, t Time) int64 {
-	p := w.pair(s, t)
+	p := w.windowsAt(s, t)
 	return max(0, w.elapsedAtUsage(p, used)-p.elapsed)
 }
 
 func (w *slidingWindow) Charge(s State, n int64, t Time) State {
-	p := w.pair(s, t)
+	p := w.windowsAt(s, t)
 	p.current = saturatingAdd(p.current, n)
 	return w.state(p, t)
 }
@@ -28,7 +28,7 @@ func (w *slidingWindow) Charge(s State, n int64, t Time) State {
 // AddLate implements Algorithm. It adds late's previous window only if s is full, because only then
 // can s adopt late's window boundaries.
 func (w *slidingWindow) AddLate(s, late State, n int64, t Time) State {
-	l := w.pair(late, t)
+	l := w.windowsAt(late, t)
 	others := w.Used(late, t) - n // tokens to leave out, assumed to be the newest
 	current := max(0, l.current-others)
 	if s.IsFull(t.Now) {
@@ -37,7 +37,7 @@ func (w *slidingWindow) AddLate(s, late State, n int64, t Time) State {
 		}
 		return w.state(windowPair{l.previous, current, l.elapsed}, t)
 	}
-	p := w.pair(s, t)
+	p := w.windowsAt(s, t)
 	if w.isEarlierWindow(l.elapsed - p.elapsed) {
 		return s
 	}
@@ -46,7 +46,7 @@ func (w *slidingWindow) AddLate(s, late State, n int64, t Time) State {
 }
 
 func (w *slidingWindow) Refund(s State, n int64, r Receipt, t Time) State {
-	p := w.pair(s, t)
+	p := w.windowsAt(s, t)
 	windows := w.windowsSince(r, p.elapsed)
 	current := min(n, w.outstandingAfter(r.Tokens, windows))
 	p.current = max(0, p.current-current)
@@ -57,8 +57,8 @@ func (w *slidingWindow) Refund(s State, n int64, r Receipt, t Time) State {
 }
 
 func (w *slidingWindow) Used(s State, t Time) int64 {
-	p := w.pair(s, t)
-	return p.current + p.previous - mulDiv(p.previous, p.elapsed, w.Per)
+	p := w.windowsAt(s, t)
+	return p.current + p.previous - mulDivCeil(p.previous, p.elapsed, w.Per)
 }
 
 // Convert implements Algorithm. It keeps the start of the current window, so after a conversion to
@@ -70,7 +70,7 @@ func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 		// start under another period could return tokens too early.
 		return w.Charge(State{}, from.Used(s, t), t)
 	}
-	p := old.pair(s, t)
+	p := old.windowsAt(s, t)
 	if old.Per != w.Per {
 		// Count all usage in the current window, because the new period would give the previous
 		// window another weight.
@@ -79,8 +79,8 @@ func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 	return w.state(p, t)
 }
 
-// pair returns the windows at the time t.
-func (w *slidingWindow) pair(s State, t Time) windowPair {
+// windowsAt returns the windows at the time t.
+func (w *slidingWindow) windowsAt(s State, t Time) windowPair {
 	if s.IsFull(t.Now) {
 		return windowPair{elapsed: w.Per - w.timeLeft(t)}
 	}
@@ -121,5 +121,5 @@ func (w *slidingWindow) elapsedAtUsage(p windowPair, tokens int64) int64 {
 		return windows * w.Per
 	}
 	// The smallest elapsed with previous·(Per - elapsed)/Per < tokens + 1 - current.
-	return (windows+1)*w.Per - mulDiv(tokens+1-p.current, w.Per, p.previous) + 1
+	return (windows+1)*w.Per - mulDivCeil(tokens+1-p.current, w.Per, p.previous) + 1
 }

@@ -26,7 +26,7 @@ func (s Spec) isValid() bool {
 	isWindow := s.Per > 0 && s.Per <= maxRefillNanos/2 && s.Burst >= s.Count
 	switch s.Kind {
 	case TokenBucket, LeakyBucket:
-		return s.Per > 0 && s.fillsInTime() && !s.Aligned && !s.Calendar
+		return s.Per > 0 && s.isRefillTimeInRange() && !s.Aligned && !s.Calendar
 	case FixedWindow:
 		return isWindow && !(s.Aligned && s.Calendar)
 	case SlidingWindow:
@@ -39,11 +39,11 @@ func (s Spec) isValid() bool {
 	return false
 }
 
-// FollowsClock reports whether windows begin and end at fixed times of the wall clock.
-func (s Spec) FollowsClock() bool { return s.Aligned || s.Calendar }
+// FollowsWallClock reports whether windows begin and end at fixed times of the wall clock.
+func (s Spec) FollowsWallClock() bool { return s.Aligned || s.Calendar }
 
-// fillsInTime reports whether Burst·Per/Count ≤ maxRefillNanos.
-func (s Spec) fillsInTime() bool {
+// isRefillTimeInRange reports whether Burst·Per/Count ≤ maxRefillNanos.
+func (s Spec) isRefillTimeInRange() bool {
 	hi, lo := bits.Mul64(uint64(s.Burst), uint64(s.Per))
 	maxHi, maxLo := bits.Mul64(uint64(s.Count), maxRefillNanos)
 	return hi < maxHi || hi == maxHi && lo <= maxLo
@@ -74,8 +74,8 @@ func saturatingAdd(a, b int64) int64 {
 	return a + b
 }
 
-// mulDiv returns a·b/c, rounded up. a or b is at most c.
-func mulDiv(a, b, c int64) int64 {
+// mulDivCeil returns a·b/c, rounded up. a or b is at most c.
+func mulDivCeil(a, b, c int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	quotient, rest := bits.Div64(hi, lo, uint64(c))
 	if rest > 0 {

@@ -9,7 +9,7 @@ import (
 
 // EncodeOrDecode writes the state to c, or reads it if c.Reading is set. Check a state from another
 // replica with Part.IsValidState.
-func (s *State) Code(c *wire.Codec) {
+func (s *State) EncodeOrDecode(c *wire.Codec) {
 	wire.Time(c, &s.FullAt)
 	wire.Number(c, &s.Detail)
 	wire.Number(c, &s.Before)
@@ -28,27 +28,27 @@ func (s *State) Code(c *wire.Codec) {
 func EncodeStates(states []State, now int64) []byte {
 	c := wire.Codec{Now: now}
 	wire.Header(&c)
-	wire.List(&c, &states, func(s *State) { s.Code(&c) })
+	wire.List(&c, &states, func(s *State) { s.EncodeOrDecode(&c) })
 	return c.B
 }
 
-var errStates = errors.New("limit: malformed states")
+var errMalformedStates = errors.New("limit: malformed states")
 
 // DecodeStates reads the result of EncodeStates, and checks that it holds a valid state for each
 // limit of the rule.
 func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 	c := wire.Codec{B: b, Reading: true, Now: now}
 	wire.Header(&c)
-	wire.List(&c, &states, func(s *State) { s.Code(&c) })
+	wire.List(&c, &states, func(s *State) { s.EncodeOrDecode(&c) })
 	if c.Err != nil {
 		return nil, c.Err
 	}
 	if len(states) != len(r.Parts)-r.Penalties {
-		return nil, errStates
+		return nil, errMalformedStates
 	}
 	for i, s := range states {
 		if !r.Parts[i].IsValidState(s, now) {
-			return nil, errStates
+			return nil, errMalformedStates
 		}
 	}
 	return states, nil

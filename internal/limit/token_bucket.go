@@ -63,7 +63,7 @@ func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
 	}
 	back, most := g.refillTime(n), g.refillTime(r.Tokens)
 	// Subtract refillTime · Age/T, computed as tokens · Age/burst to avoid the rounded T.
-	most.nanos -= mulDiv(g.used(most), int64(r.Age), g.burst)
+	most.nanos -= mulDivCeil(g.used(most), int64(r.Age), g.burst)
 	if most.nanos < back.nanos {
 		back = most
 	}
@@ -82,7 +82,7 @@ func (g *gcra) Convert(s State, from *Part, t Time) State {
 	}
 	// The usage is tokens + rest/old.period. Multiplied by g.period, the result is a time in units
 	// of 1/g.tokens nanoseconds.
-	tokens, rest := old.divide(timeToFull(s, t.Now))
+	tokens, rest := old.tokensIn(timeToFull(s, t.Now))
 	hi, lo := bits.Mul64(rest, g.period)
 	part, remainder := bits.Div64(hi, lo, old.period)
 	if remainder > 0 {
@@ -131,15 +131,15 @@ func (g *gcra) span(hi, lo uint64) span {
 
 // used returns the number of tokens that come back in the time owed, rounded up.
 func (g *gcra) used(owed span) int64 {
-	tokens, rest := g.divide(owed)
+	tokens, rest := g.tokensIn(owed)
 	if rest > 0 {
 		tokens++
 	}
 	return int64(min(tokens, math.MaxInt64))
 }
 
-// divide returns the number of tokens that come back in the time owed: tokens + rest/period.
-func (g *gcra) divide(owed span) (tokens, rest uint64) {
+// tokensIn returns the number of tokens that come back in the time owed: tokens + rest/period.
+func (g *gcra) tokensIn(owed span) (tokens, rest uint64) {
 	hi, lo := bits.Mul64(uint64(owed.nanos), g.tokens)
 	lo, borrow := bits.Sub64(lo, owed.fraction, 0)
 	hi -= borrow

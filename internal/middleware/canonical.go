@@ -17,13 +17,13 @@ func HeaderKey(name, value string) string {
 	switch {
 	case is("Authorization"), is("Proxy-Authorization"):
 		if token := bearerToken(value); token != "" {
-			return withoutSignature(token)
+			return stripJWTSignature(token)
 		}
 		value = canonicalCredentials(value)
 	case is("Host"), is("X-Forwarded-Host"), is(":authority"):
 		return hostName(value)
 	}
-	return withoutSignature(value)
+	return stripJWTSignature(value)
 }
 
 // canonicalCredentials normalizes an Authorization value to a capitalized scheme, one space and the
@@ -77,9 +77,9 @@ func hostName(value string) string {
 	return strings.ToLower(strings.Trim(value, "[]."))
 }
 
-// withoutSignature returns the signed part of a JWT (RFC 7515, section 7.1). Any other text is
+// stripJWTSignature returns the signed part of a JWT (RFC 7515, section 7.1). Any other text is
 // returned unchanged.
-func withoutSignature(text string) string {
+func stripJWTSignature(text string) string {
 	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
 		return text[:strings.LastIndexByte(text, '.')]
 	}

@@ -16,32 +16,32 @@ type RemoteCharge struct {
 	Rule   *bucket.Rule
 	Key    string
 	Tokens int64 // may be negative only if Timing is Incurred
-	Timing Timing
+	Timing CostTiming
 }
 
-// Timing specifies when the cost of a RemoteCharge is incurred.
-type Timing int
+// CostTiming specifies when the cost of a RemoteCharge is incurred.
+type CostTiming int
 
 const (
 	// InAdvance is the cost of work that is yet to be done. It is charged only if all limits allow
 	// the request.
-	InAdvance Timing = iota
-	// Later is a cost that isn't known yet. The request passes if a token is left, and is charged
+	InAdvance CostTiming = iota
+	// KnownLater is a cost that isn't known yet. The request passes if a token is left, and is charged
 	// nothing.
-	Later
+	KnownLater
 	// Incurred is the cost of work already done. It is always charged, and the decision is a denial
 	// if the charge leaves a debt. A negative cost returns tokens, and is never denied.
 	Incurred
 )
 
-// Waiter says who waits for the turn of a request under a leaky bucket.
-type Waiter int
+// WaitMode says who waits for the turn of a request under a leaky bucket.
+type WaitMode int
 
 // The values of WaitMode.
 const (
-	WaitHere    Waiter = iota // Admit blocks until the request's turn
-	CallerWaits               // Admit returns at once, and the caller forwards Delay
-	NobodyWaits               // a request that would have to wait is denied
+	WaitHere    WaitMode = iota // Admit blocks until the request's turn
+	CallerWaits                 // Admit returns at once, and the caller forwards Delay
+	NobodyWaits                 // a request that would have to wait is denied
 )
 
 // RemoteRequest is a request that another program serves. Parts[i] corresponds to the i-th
@@ -50,11 +50,11 @@ type RemoteRequest = Request[struct{}]
 
 // Admit charges a request that another program serves, and returns the request with its denial, if
 // any. As in TakeAll, every charge applies, even if another one has the same rule and key.
-func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, waiter Waiter) (*RemoteRequest, *Denial, error) {
-	req := &RemoteRequest{Context: ctx, service: s, waiter: waiter}
+func (s *Service) Admit(ctx context.Context, charges []RemoteCharge, mode WaitMode) (*RemoteRequest, *Denial, error) {
+	req := &RemoteRequest{Context: ctx, service: s, waitMode: mode}
 	for _, c := range charges {
-		limit := &Limit[struct{}]{PeekFirst: c.Timing == Later, isIncurred: c.Timing == Incurred}
-		req.Parts = append(req.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: spent.Escape(c.Key), tokens: c.Tokens})
+		limit := &Limit[struct{}]{PeekFirst: c.Timing == KnownLater, isIncurred: c.Timing == Incurred}
+		req.Parts = append(req.Parts, &Part[struct{}]{Limit: limit, Rule: c.Rule, Key: spent.Escape(c.Key), estimatedCost: c.Tokens})
 	}
 	denial, err := req.admit()
 	return req, denial, err
@@ -92,7 +92,7 @@ func (req *Request[R]) chargeIncurred() error {
 		if p.Limit.isIncurred {
 			i := len(errs)
 			errs = append(errs, nil)
-			calls = append(calls, func() { errs[i] = p.record(req.chargeIrrevocably(p)) })
+			calls = append(calls, func() { errs[i] = p.recordDecision(req.chargeIrrevocably(p)) })
 		}
 	}
 	inParallel(calls)
@@ -105,10 +105,10 @@ func (req *Request[R]) chargeIncurred() error {
 // chargeIrrevocably charges the cost that p has already incurred. The decision carries no receipt,
 // so a rollback can't refund it.
 func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
-	if p.tokens < 0 {
+	if p.estimatedCost < 0 {
 		return req.creditTokens(p), nil
 	}
-	limiter, rule := req.service.limiter, req.InForce(p)
+	limiter, rule := req.service.limiter, req.RuleInForce(p)
 	if rule.Mode() == bucket.Shadow {
 		// Skip the charge if the rule would have denied the request, as shadow mode always does.
 		if d, err := limiter.Peek(req.Context, p.Rule, p.Key, 1); err == nil && d.WouldDeny {
@@ -116,9 +116,9 @@ func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
 		}
 	}
 	if !supportsDebt(rule) {
-		return req.chargeAtMost(p, p.tokens)
+		return req.chargeAtMost(p, p.estimatedCost)
 	}
-	if _, err := limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens); err != nil {
+	if _, err := limiter.Adjust(req.Context, p.Rule, p.Key, p.estimatedCost); err != nil {
 		return bucket.Decision{}, err
 	}
 	return limiter.Peek(req.Context, p.Rule, p.Key, 0)
@@ -128,7 +128,7 @@ func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
 // degraded admission rather than an error: the node retries the credit by itself, and an error
 // would fail the whole request.
 func (req *Request[R]) creditTokens(p *Part[R]) bucket.Decision {
-	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.tokens)
+	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.estimatedCost)
 	if err != nil {
 		return bucket.Decision{Allowed: true, Degraded: true, Limit: p.Rule.Limits()[0]}
 	}

@@ -12,14 +12,14 @@ import (
 func TestTimings(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rule     string
-		timing   Timing
+		timing   CostTiming
 		tokens   int64
 		isDenied bool
 		left     int64
 	}{
 		"in advance":            {"10/hour", InAdvance, 3, false, 1},
 		"too much in advance":   {"10/hour", InAdvance, 5, true, 4},
-		"later":                 {"10/hour", Later, 1, false, 4},
+		"later":                 {"10/hour", KnownLater, 1, false, 4},
 		"arisen":                {"10/hour", Incurred, 3, false, 1},
 		"a debt":                {"10/hour", Incurred, 5, true, 0},
 		"given back":            {"10/hour", Incurred, -2, false, 6},
@@ -71,7 +71,7 @@ func TestLookUnderAPenaltyChargesNoToken(t *testing.T) {
 	simulate(t, "a stale look", func(s *service) {
 		l := newLimit("api", "10/hour; penalty 5/hour")
 		s.use(stalePeek{s.node})
-		_, denial, err := s.Admit(s.t.Context(), []RemoteCharge{{Rule: l.Rule, Key: "ann", Timing: Later}}, NobodyWaits)
+		_, denial, err := s.Admit(s.t.Context(), []RemoteCharge{{Rule: l.Rule, Key: "ann", Timing: KnownLater}}, NobodyWaits)
 		if denial != nil || err != nil {
 			s.t.Errorf("Admit(Later) = %+v, %v; want no denial", denial, err)
 		}

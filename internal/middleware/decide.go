@@ -31,11 +31,11 @@ func (req *Request[R]) peekAndAcquire() error {
 		switch {
 		case p.Decided:
 		case p.Limit.IsPenalty:
-			err = p.record(req.service.limiter.Peek(req.Context, p.Rule, p.Key, 1))
+			err = p.recordDecision(req.service.limiter.Peek(req.Context, p.Rule, p.Key, 1))
 		case p.Limit.PeekFirst:
-			err = p.record(req.peek(p))
+			err = p.recordDecision(req.peek(p))
 		case isConcurrent(p.Rule):
-			err = p.record(req.acquire(p))
+			err = p.recordDecision(req.acquire(p))
 		}
 		if err != nil || p.IsDenied() {
 			return err
@@ -78,11 +78,11 @@ func (req *Request[R]) take() error {
 		return nil
 	case 1:
 		p := parts[0]
-		return p.record(req.service.limiter.Take(req.Context, p.Rule, p.Key, p.tokens))
+		return p.recordDecision(req.service.limiter.Take(req.Context, p.Rule, p.Key, p.estimatedCost))
 	}
 	charges := make([]bucket.Charge, len(parts))
 	for i, p := range parts {
-		charges[i] = bucket.Charge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens}
+		charges[i] = bucket.Charge{Rule: p.Rule, Key: p.Key, Tokens: p.estimatedCost}
 	}
 	decisions, err := req.service.limiter.TakeAll(req.Context, charges)
 	if err != nil {
@@ -104,7 +104,7 @@ func (req *Request[R]) waitForTokens() error {
 			continue
 		}
 		req.hasQueued = true
-		err := p.record(p.Limit.Wait(req.Context, p.Rule, p.Key, p.tokens))
+		err := p.recordDecision(p.Limit.Wait(req.Context, p.Rule, p.Key, p.estimatedCost))
 		if err != nil || p.IsDenied() {
 			return err
 		}
@@ -112,8 +112,8 @@ func (req *Request[R]) waitForTokens() error {
 	return nil
 }
 
-// record stores the limiter's decision in p unless err is non-nil. It returns err.
-func (p *Part[R]) record(d bucket.Decision, err error) error {
+// recordDecision stores the limiter's decision in p unless err is non-nil. It returns err.
+func (p *Part[R]) recordDecision(d bucket.Decision, err error) error {
 	if err == nil {
 		p.Decision, p.Decided = d, true
 	}
@@ -136,7 +136,7 @@ func (req *Request[R]) delayOf(p *Part[R]) time.Duration {
 	if p.Decision.Delay == 0 || p.Limit.Wait != nil {
 		return 0
 	}
-	if req.InForce(p).Mode() != bucket.Enforce {
+	if req.RuleInForce(p).Mode() != bucket.Enforce {
 		return 0
 	}
 	return p.Decision.Delay
@@ -155,11 +155,11 @@ func (req *Request[R]) denyDelayed() {
 // waitForTurn handles a leaky bucket's delay as req.waitMode says. With WaitHere it sleeps until
 // the request's turn. It fails if the context ends first, or at once if the deadline is too early.
 func (req *Request[R]) waitForTurn() error {
-	if req.waiter == NobodyWaits {
+	if req.waitMode == NobodyWaits {
 		req.denyDelayed()
 	}
 	delay := req.Delay()
-	if delay == 0 || req.waiter == CallerWaits {
+	if delay == 0 || req.waitMode == CallerWaits {
 		return nil
 	}
 	if deadline, ok := req.Deadline(); ok && time.Until(deadline) < delay {

@@ -10,17 +10,17 @@ import (
 
 // Denial describes why a request was denied.
 type Denial struct {
-	Index      int      // index in Parts of the denied part with the longest RetryAfter
-	Violated   []string // names of all limits that denied the request
-	Penalized  bool     // a penalty denied the request, after too many earlier denials
-	Undecided  bool     // every denial came from the failure policy Deny: no owner answered
-	Impossible bool     // the request costs more than the limit ever allows
+	Index           int      // index in Parts of the denied part with the longest RetryAfter
+	Violated        []string // names of all limits that denied the request
+	Penalized       bool     // a penalty denied the request, after too many earlier denials
+	FailedClosed    bool     // every denial came from the failure policy Deny: no owner answered
+	ExceedsCapacity bool     // the request costs more than the limit ever allows
 }
 
 // deny builds the Denial for req. It also charges the shared penalties, unless the denial came from
 // a penalty or from failing closed.
 func (req *Request[R]) deny() *Denial {
-	d := &Denial{Index: slices.IndexFunc(req.Parts, (*Part[R]).IsDenied), Undecided: true}
+	d := &Denial{Index: slices.IndexFunc(req.Parts, (*Part[R]).IsDenied), FailedClosed: true}
 	for i, p := range req.Parts {
 		if !p.IsDenied() {
 			continue
@@ -29,13 +29,13 @@ func (req *Request[R]) deny() *Denial {
 			d.Index = i
 		}
 		d.Violated = append(d.Violated, p.Decision.Limit.String())
-		d.Undecided = d.Undecided && req.failedClosed(p)
+		d.FailedClosed = d.FailedClosed && req.failedClosed(p)
 	}
 	longest := req.Parts[d.Index]
 	d.Penalized = longest.Limit.IsPenalty || longest.Decision.Reason == bucket.ByPenalty
 	isTooCostly := longest.Decision.RetryAfter == bucket.Never && longest.Decision.Limit.Capacity() > 0
-	d.Impossible = isTooCostly && !d.Undecided
-	if !d.Penalized && !d.Undecided {
+	d.ExceedsCapacity = isTooCostly && !d.FailedClosed
+	if !d.Penalized && !d.FailedClosed {
 		longest.Decision.RetryAfter = max(longest.Decision.RetryAfter, req.chargePenalties())
 	}
 	return d
@@ -43,7 +43,7 @@ func (req *Request[R]) deny() *Denial {
 
 // failedClosed reports whether the failure policy Deny has denied p.
 func (req *Request[R]) failedClosed(p *Part[R]) bool {
-	return p.Decision.Reason == bucket.ByPolicy && req.InForce(p).FailurePolicy() == bucket.Deny
+	return p.Decision.Reason == bucket.ByPolicy && req.RuleInForce(p).FailurePolicy() == bucket.Deny
 }
 
 // markDenied records the denial in req and in the Requests of all enclosing middlewares, so that

@@ -27,10 +27,10 @@ func TestDenial(t *testing.T) {
 	}{
 		"one limit":            {allowed, short, "deny", Denial{Index: 1, Violated: []string{"minute"}}},
 		"the longer wait":      {short, long, "deny", Denial{Index: 1, Violated: []string{"minute", "hour"}}},
-		"a cost too high":      {never, long, "deny", Denial{Violated: []string{"minute", "hour"}, Impossible: true}},
+		"a cost too high":      {never, long, "deny", Denial{Violated: []string{"minute", "hour"}, ExceedsCapacity: true}},
 		"a limit of 0":         {nothing, allowed, "deny", Denial{Violated: []string{"none"}}},
 		"a penalty":            {banned, allowed, "deny", Denial{Violated: []string{"hour"}, Penalized: true}},
-		"both fail closed":     {byPolicy, byPolicy, "deny", Denial{Violated: []string{"minute", "minute"}, Undecided: true}},
+		"both fail closed":     {byPolicy, byPolicy, "deny", Denial{Violated: []string{"minute", "minute"}, FailedClosed: true}},
 		"one by a local share": {byPolicy, byPolicy, "local share", Denial{Violated: []string{"minute", "minute"}}},
 	} {
 		simulate(t, name, func(s *service) {

@@ -5,8 +5,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// ruleUse identifies the combination of a rule, its plan and a key function.
-type ruleUse struct{ name, plan, source string }
+// exceptionCheckKey identifies the combination of a rule, its plan and a key function.
+type exceptionCheckKey struct{ name, plan, source string }
 
 // checkExceptions warns of exceptions for keys that the key function never returns, such as a
 // customer's name under Hashed. It checks a rule again after its file was reloaded.
@@ -15,7 +15,7 @@ func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *Key[R]) {
 	if len(exceptions) == 0 || key.canProduce == nil {
 		return
 	}
-	use := ruleUse{rule.Name(), rule.Plan(), key.Source.Text}
+	use := exceptionCheckKey{rule.Name(), rule.Plan(), key.Source.Text}
 	// Skip a list that was already checked. Compare the address of its first element rather than
 	// the rule, because a rule and its LowPriority variants share one list.
 	if checked, _ := req.service.checkedExceptions.Load(use); checked == &exceptions[0] {

@@ -76,8 +76,8 @@ func TestCombinedKeysAreUnique(t *testing.T) {
 // Long keys become a digest, which keeps their parts apart, and is no other key.
 func TestLongKeys(t *testing.T) {
 	long := strings.Repeat("a", 300)
-	wantKey(t, firstOf(byUser), call{user: long}, "0#"+digest(long))
-	wantKey(t, firstOf(byUser), call{user: "#" + digest(long)}, "0:#"+digest(long))
+	wantKey(t, firstOf(byUser), call{user: long}, "0#"+hexHash(long))
+	wantKey(t, firstOf(byUser), call{user: "#" + hexHash(long)}, "0:#"+hexHash(long))
 	a, _ := All(byUser, byAddress).Of(call{user: long + "a", address: "bc"})
 	b, _ := All(byUser, byAddress).Of(call{user: long + "ab", address: "c"})
 	if a == b || len(a) != 32 {
@@ -106,7 +106,7 @@ func TestWithMissing(t *testing.T) {
 		&RequestError{Err: NoKeyError("user missing")}: "refused: user missing",
 		fmt.Errorf("%w: secret", ErrNoKey):             "refused",
 	} {
-		if got := AppendMissingPart("refused", err); got != want {
+		if got := AppendMissingField("refused", err); got != want {
 			t.Errorf("message for the client = %q, want %q", got, want)
 		}
 	}
@@ -115,7 +115,7 @@ func TestWithMissing(t *testing.T) {
 // Conflicting values must not let a client choose the fallback of FirstOf.
 func TestOnlyConflictingValuesAreAmbiguous(t *testing.T) {
 	key := func(values ...string) Key[call] {
-		return firstOf(Unambiguous(byUser, "user", func(call) []string { return values }), everybody)
+		return firstOf(RejectConflicts(byUser, "user", func(call) []string { return values }), everybody)
 	}
 	wantKey(t, key(), call{}, "1:everybody")
 	wantKey(t, key("ann"), call{user: "ann"}, "0:ann")

@@ -45,7 +45,7 @@ const (
 // hasSpentBucket reports whether the final costs of p are tracked in a second bucket, as they are
 // for advance charges under OnlyStatus. CostAfter gets no such bucket: most of its requests cost
 // something, so their messages and memory would double.
-func (p *Part[R]) hasSpentBucket() bool { return p.Limit.Statuses != nil && !p.Limit.PeekFirst }
+func (p *Part[R]) hasSpentBucket() bool { return p.Limit.ChargedStatuses != nil && !p.Limit.PeekFirst }
 
 // decideOrQueue decides the parts. If the request is denied only because running requests hold the
 // tokens, it queues and retries for up to queueTimeout.
@@ -75,7 +75,7 @@ func (req *Request[R]) decideOrQueue() error {
 			p.Decision = d
 			return nil
 		}
-		hasTokens := err == nil && d.Allowed && d.Remaining >= p.tokens
+		hasTokens := err == nil && d.Allowed && d.Remaining >= p.estimatedCost
 		if hasTokens {
 			lastSawTokens = time.Now()
 			if err := req.decideAgain(); err != nil || !req.isDenied() {
@@ -103,7 +103,7 @@ func (req *Request[R]) partAwaitingRefund() (first *Part[R]) {
 		if !p.hasSpentBucket() || !isLackOfTokens(&p.Decision) {
 			return nil
 		}
-		d, err := req.service.limiter.Peek(req.Context, p.Rule, spent.Key(p.Key), p.tokens)
+		d, err := req.service.limiter.Peek(req.Context, p.Rule, spent.Key(p.Key), p.estimatedCost)
 		if err != nil || !d.Allowed || d.Degraded {
 			return nil
 		}
@@ -121,7 +121,7 @@ func isLackOfTokens(d *bucket.Decision) bool {
 
 func (req *Request[R]) decideAgain() error {
 	for _, p := range req.Parts {
-		p.Decision, p.Decided, p.settled, p.pendingCost = bucket.Decision{}, false, nil, nil
+		p.Decision, p.Decided, p.settled, p.costWithoutReceipt = bucket.Decision{}, false, nil, nil
 	}
 	return req.decide()
 }
@@ -138,14 +138,14 @@ func (req *Request[R]) drainSpentBucket(p *Part[R]) {
 // restoreSpentBucket refills the spent bucket to the level of the key's bucket. This undoes
 // drainSpentBucket if slow requests merely held the tokens. Call it after p is settled.
 func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
-	if p.settled == nil || req.stalled.Load() { // don't wait twice for a silent replica
+	if p.settled == nil || req.limiterStalled.Load() { // don't wait twice for a silent replica
 		return
 	}
 	ctx := context.WithoutCancel(req.Context)
 	d, err := req.service.limiter.Peek(ctx, p.Rule, spent.Key(p.Key), 0)
 	req.recordStall(d, err)
 	missing := p.settled.Remaining - d.Remaining
-	if missing > 0 && !req.stalled.Load() {
+	if missing > 0 && !req.limiterStalled.Load() {
 		req.recordStall(req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), -missing))
 	}
 }
@@ -156,7 +156,7 @@ func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
 	ctx := context.WithoutCancel(req.Context)
 	var d bucket.Decision
 	var err error
-	if supportsDebt(req.InForce(p)) {
+	if supportsDebt(req.RuleInForce(p)) {
 		d, err = req.service.limiter.Adjust(ctx, p.Rule, spent.Key(p.Key), cost)
 	} else {
 		d, err = req.service.limiter.Take(ctx, p.Rule, spent.Key(p.Key), cost)

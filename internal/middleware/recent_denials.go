@@ -54,7 +54,7 @@ func (req *Request[R]) decideLastDenied() error {
 		switch {
 		case p.Decided, cell.Load() != hash:
 		case p.Limit.PeekFirst:
-			return p.record(req.peek(p))
+			return p.recordDecision(req.peek(p))
 		default:
 			return req.take()
 		}

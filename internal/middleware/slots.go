@@ -26,7 +26,7 @@ func (req *Request[R]) WarnEarlyRelease(remedy string) {
 func (req *Request[R]) Release() {
 	releases := req.releases
 	req.releases = nil
-	if len(releases) > 0 && req.stalled.Load() {
+	if len(releases) > 0 && req.limiterStalled.Load() {
 		// Release in the background, so that the response doesn't wait for a silent replica again.
 		// The node's RequestTimeout bounds each release.
 		go inParallel(releases)

@@ -38,8 +38,8 @@ type Request struct {
 	Receipt  limit.Receipt // Settle only; the zero Receipt has no charge
 }
 
-// GivesBack reports whether the request returns tokens or lifts a block, and so can end a denial.
-func (r *Request) GivesBack() bool {
+// CanEndDenial reports whether the request returns tokens or lifts a block, and so can end a denial.
+func (r *Request) CanEndDenial() bool {
 	return r.Op == Reset || r.Op == Block && r.BlockFor == 0 || r.Op == Settle && r.Tokens < r.Receipt.Tokens
 }
 

@@ -22,9 +22,9 @@ func BenchmarkDecide(b *testing.B) {
 	for name, rule := range map[string]*limit.Rule{
 		"token bucket":      newRule(b, 0, tokenBucket(100, second)),
 		"two token buckets": newRule(b, 0, tokenBucket(1000, second), tokenBucket(100_000, hour)),
-		"fixed window":      newRule(b, 0, specs["fixed window"]),
-		"sliding window":    newRule(b, 0, specs["sliding window"]),
-		"sliding log":       newRule(b, 0, specs["sliding log"]),
+		"fixed window":      newRule(b, 0, specTable["fixed window"]),
+		"sliding window":    newRule(b, 0, specTable["sliding window"]),
+		"sliding log":       newRule(b, 0, specTable["sliding log"]),
 	} {
 		for _, keys := range []int{1, 10_000, 1_000_000} {
 			b.Run(fmt.Sprintf("%s/%d keys", name, keys), func(b *testing.B) {

@@ -41,13 +41,13 @@ func (s *Store) block(sh *shard, d Digest, now int64, length time.Duration) bool
 		if length <= 0 {
 			return true
 		}
-		if !s.makeRoom(sh, id, reservedEntryBytes, knownKey, now) {
+		if !s.makeRoom(sh, id, reservedEntryBytes, knownKeyFactor, now) {
 			return false
 		}
 		e = s.insert(sh, id, &blockPart, now)
 	}
-	s.save(sh, e, limit.Bucket{Part: &blockPart, State: limit.State{FullAt: now + int64(length), Detail: 1}})
-	s.touch(sh, e)
+	s.setEntry(sh, e, limit.Bucket{Part: &blockPart, State: limit.State{FullAt: now + int64(length), Detail: 1}})
+	s.markEntryChanged(sh, e)
 	return true
 }
 

@@ -28,9 +28,9 @@ func (k keyBuckets) at(i int) *bucket {
 	return &k.penalties[i-len(k.limits)]
 }
 
-// read returns the buckets of a key. They are appended to buf, which lets the caller keep them on
+// readBuckets returns the buckets of a key. They are appended to buf, which lets the caller keep them on
 // its stack.
-func (s *Store) read(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) keyBuckets {
+func (s *Store) readBuckets(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) keyBuckets {
 	for i := range rule.Parts {
 		part := &rule.Parts[i]
 		id := bucketID(d, part)
@@ -54,7 +54,7 @@ func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 		}
 	}
 	if k.isShared {
-		sh.counts.overflow++
+		sh.counts.sharedDecisions++
 	}
 }
 
@@ -73,6 +73,6 @@ func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
 	case e == nil:
 		e = s.insert(sh, b.id, b.after.Part, now)
 	}
-	s.save(sh, e, b.after)
-	s.touch(sh, e)
+	s.setEntry(sh, e, b.after)
+	s.markEntryChanged(sh, e)
 }

@@ -25,7 +25,7 @@ func (s *Store) SetEpoch(epoch int64, now clock.Instant) {
 // RealignCopy corrects a copy that was made while the wall clock was ahead, so that its aligned and
 // calendar fixed windows end by the current clock. The result lacks the unreadable buckets, and the
 // error is an unreadable.Items.
-func (s *Store) Realigned(partition int, copy []byte, ahead time.Duration, now clock.Instant) ([]byte, error) {
+func (s *Store) RealignCopy(partition int, copy []byte, ahead time.Duration, now clock.Instant) ([]byte, error) {
 	if len(copy) == 0 {
 		return nil, nil
 	}
@@ -49,9 +49,9 @@ func (s *Store) realign(sh *shard, step int64, t limit.Time) {
 		if b.FullAt == e.fullAt {
 			continue
 		}
-		s.save(sh, e, b)
+		s.setEntry(sh, e, b)
 		if s.Owns(e.id.Partition()) {
-			s.touch(sh, e)
+			s.markEntryChanged(sh, e)
 		}
 	}
 }

@@ -23,7 +23,7 @@ type record struct {
 }
 
 // encodeOrDecode writes the record to c, or reads it if c.Reading is set.
-func (r *record) code(c *wire.Codec) {
+func (r *record) encodeOrDecode(c *wire.Codec) {
 	wire.Fixed(c, &r.id.Hi)
 	wire.Fixed(c, &r.id.Lo)
 	wire.Number(c, &r.specNumber)
@@ -32,7 +32,7 @@ func (r *record) code(c *wire.Codec) {
 	}
 	wire.Bytes(c, &r.spec)
 	wire.Number(c, &r.flags)
-	r.state.Code(c)
+	r.state.EncodeOrDecode(c)
 }
 
 // copyWriter encodes buckets into a copy.
@@ -80,7 +80,7 @@ func (w *copyWriter) add(s *Store, sh *shard, id Digest, e *entry, now int64) {
 	if len(w.b) == w.start {
 		wire.Header(&c)
 	}
-	r.code(&c)
+	r.encodeOrDecode(&c)
 	w.b = c.B
 }
 
@@ -109,8 +109,8 @@ func (r *record) isValid(partition int, made int64) bool {
 }
 
 var (
-	errCopy   = errors.New("store: malformed copy")
-	errBucket = errors.New("store: invalid bucket")
+	errMalformedCopy = errors.New("store: malformed copy")
+	errInvalidBucket = errors.New("store: invalid bucket")
 )
 
 // copiedSpec is a Spec in a copy: a limit, or the reason why this replica can't read it.
@@ -128,19 +128,19 @@ func (s *Store) readCopy(b []byte, partition int, made int64) (records []record,
 		wire.Header(&c)
 	}
 	if c.Err != nil {
-		return nil, skipped, fmt.Errorf("%w: %w", errCopy, c.Err)
+		return nil, skipped, fmt.Errorf("%w: %w", errMalformedCopy, c.Err)
 	}
 	records = s.buffers.records[:0]
 	specs := make([]copiedSpec, 1, limit.MaxParts) // indexed by record.specNumber
 	for len(c.B) > 0 {
 		var r record
-		r.code(&c)
+		r.encodeOrDecode(&c)
 		if len(r.spec) > 0 {
 			part, err := s.specs.decode(r.spec)
 			specs = append(specs, copiedSpec{part, err})
 		}
 		if c.Err != nil || r.specNumber >= uint32(len(specs)) {
-			return nil, skipped, errCopy
+			return nil, skipped, errMalformedCopy
 		}
 		spec := specs[r.specNumber]
 		r.part = spec.part
@@ -148,7 +148,7 @@ func (s *Store) readCopy(b []byte, partition int, made int64) (records []record,
 		case spec.err != nil:
 			skipped.Add(spec.err)
 		case !r.isValid(partition, made):
-			skipped.Add(errBucket)
+			skipped.Add(errInvalidBucket)
 		default:
 			records = append(records, r)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 func TestChanges(t *testing.T) {
-	rule := newRule(t, 0, tokenBucket(10, hour), specs["sliding log"])
+	rule := newRule(t, 0, tokenBucket(10, hour), specTable["sliding log"])
 	owner, standby := newStore(0), newStore(0)
 	now := int64(0)
 	step := func(name string, copies int, aliceLeft int64) {
@@ -122,7 +122,7 @@ func TestWholeCopiesRemoveOtherKeys(t *testing.T) {
 
 // After a network split both sides have charged a key.
 func TestMerge(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		for _, charged := range [][2]int64{{6, 2}, {2, 6}, {0, 6}, {6, 0}, {15, 6}} {
 			sides, rule := [2]*store.Store{newStore(0), newStore(0)}, newRule(t, 0, spec)
 			for i, n := range charged {
@@ -142,7 +142,7 @@ func TestMerge(t *testing.T) {
 
 // The time on the way makes a copy stricter.
 func TestLateCopies(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		owner, standby, rule := newStore(0), newStore(0), newRule(t, 0, spec)
 		take(t, owner, rule, "alice", 10, 0)
 		partition := digest("alice").Partition()
@@ -160,7 +160,7 @@ func TestLateCopies(t *testing.T) {
 func allAlgorithms(t testing.TB) (rule *limit.Rule, copy []byte) {
 	var list []limit.Spec
 	for _, name := range []string{"token bucket", "leaky bucket", "fixed window", "calendar window", "sliding window", "sliding log"} {
-		list = append(list, specs[name])
+		list = append(list, specTable[name])
 	}
 	rule = newRule(t, 0, list...)
 	s, v := newStore(0), store.Verdict{}
@@ -173,7 +173,7 @@ func allAlgorithms(t testing.TB) (rule *limit.Rule, copy []byte) {
 func TestMalformedCopiesChangeNothing(t *testing.T) {
 	rule, good := allAlgorithms(t)
 	withLog := newStore(0)
-	ask(t, withLog, store.Request{Rule: newRule(t, 0, specs["sliding log"]), Digest: store.Digest{Hi: 1}, Tokens: 1}, 3)
+	ask(t, withLog, store.Request{Rule: newRule(t, 0, specTable["sliding log"]), Digest: store.Digest{Hi: 1}, Tokens: 1}, 3)
 	log, huge := withLog.AppendCopy(nil, 0, 3), binary.AppendUvarint(nil, math.MaxUint32)
 	wrong := func(i int, b byte) []byte {
 		bad := slices.Clone(good)
@@ -209,7 +209,7 @@ func TestMalformedCopiesChangeNothing(t *testing.T) {
 func TestUnreadableBucketsAreSkipped(t *testing.T) {
 	rule, good := allAlgorithms(t)
 	withLog := newStore(0)
-	ask(t, withLog, store.Request{Rule: newRule(t, 0, specs["sliding log"]), Digest: store.Digest{Hi: 1}, Tokens: 1}, 3)
+	ask(t, withLog, store.Request{Rule: newRule(t, 0, specTable["sliding log"]), Digest: store.Digest{Hi: 1}, Tokens: 1}, 3)
 	log := withLog.AppendCopy(nil, 0, 3)
 	wrong := func(i int, b byte) []byte {
 		bad := slices.Clone(good)
@@ -239,10 +239,10 @@ func TestUnreadableBucketsAreSkipped(t *testing.T) {
 // count twice.
 func TestMalformedCopyOverwritesNothing(t *testing.T) {
 	_, good := allAlgorithms(t)
-	if set := newStore(0).Overwritten(0, good, true, 3); set != nil {
+	if set := newStore(0).OverwrittenBuckets(0, good, true, 3); set != nil {
 		t.Errorf("Overwritten(whole copy) = %v, want nil", set)
 	}
-	if set := newStore(0).Overwritten(0, good[:len(good)-1], true, 3); set == nil || len(set) > 0 {
+	if set := newStore(0).OverwrittenBuckets(0, good[:len(good)-1], true, 3); set == nil || len(set) > 0 {
 		t.Errorf("Overwritten(malformed copy) = %#v, want an empty, non-nil set", set)
 	}
 }

@@ -19,8 +19,8 @@ type LateCharge struct {
 	AlreadyCharged int64
 	// MaxBursts caps the resulting usage under each limit, in multiples of the limit's burst.
 	MaxBursts int64
-	// Only restricts the charge to these buckets. nil means all limits of the rule.
-	Only BucketSet
+	// OnlyBuckets restricts the charge to these buckets. nil means all limits of the rule.
+	OnlyBuckets BucketSet
 }
 
 // ChargeLate charges the tokens of c that haven't come back yet, with a debt if necessary. It
@@ -32,15 +32,15 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.Time(now)
-	k := s.read(make([]bucket, 0, maxStackParts), sh, c.Rule, c.Digest, t)
+	k := s.readBuckets(make([]bucket, 0, maxStackParts), sh, c.Rule, c.Digest, t)
 	var forgiven int64
 	for i := range k.limits {
 		b := &k.limits[i]
-		if c.Only != nil && !c.Only[b.id] {
+		if c.OnlyBuckets != nil && !c.OnlyBuckets[b.id] {
 			continue
 		}
-		current := b.before.Under(b.part, t)
-		if current.IsFull(t.Now) && b.part.OpensWindows() {
+		current := b.before.ConvertedTo(b.part, t)
+		if current.IsFull(t.Now) && b.part.StartsWindowOnCharge() {
 			// Pass the end of the key's last window to AddLate, which forgives charges that may
 			// belong to that window. If the key's entry is gone, use the latest end of any window
 			// removed from the shard.
@@ -49,8 +49,8 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		used := current.Used(t)
 		// Assume that the tokens that were already charged are the newest.
 		owed := max(0, b.part.Used(c.Deltas[i], t)-c.AlreadyCharged)
-		tokens := min(owed, max(0, bursts(c.MaxBursts, current.Part)-used))
-		if current.IsUnder(b.part) {
+		tokens := min(owed, max(0, tokensInBursts(c.MaxBursts, current.Part)-used))
+		if current.HasLimit(b.part) {
 			b.set(limit.Bucket{Part: b.part, State: b.part.AddLate(current.State, c.Deltas[i], tokens, t)})
 		} else {
 			// The bucket is still under a former limit, for which c.Deltas isn't a valid state. So
@@ -61,8 +61,10 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	}
 	sh.countDebt(k.limits, t)
 	s.write(sh, k, t.Now)
-	sh.counts.forgiven += forgiven
+	sh.counts.forgivenTokens += forgiven
 }
 
-// bursts returns the tokens in n bursts of a limit, without overflow.
-func bursts(n int64, part *limit.Part) int64 { return n * min(part.Spec.Burst, math.MaxInt64/n) }
+// tokensInBursts returns the tokens in n bursts of a limit, without overflow.
+func tokensInBursts(n int64, part *limit.Part) int64 {
+	return n * min(part.Spec.Burst, math.MaxInt64/n)
+}

@@ -20,7 +20,7 @@ var moves = map[string]func(t testing.TB, from, to *store.Store, now int64){
 
 // A refunded charge must not come back when the key moves.
 func TestRefundsSurviveAMove(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		for move, moveTo := range moves {
 			for rules, rule := range map[string]*limit.Rule{
 				"one limit":    newRule(t, 0, spec),
@@ -46,7 +46,7 @@ func TestRefundsSurviveAMove(t *testing.T) {
 
 // A bucket that is full again, by time or by a reset, is full at the next owner.
 func TestFullBucketsStayFull(t *testing.T) {
-	list := maps.Clone(specs)
+	list := maps.Clone(specTable)
 	list["large burst"] = limit.Spec{Count: 100, Per: second, Burst: 10_000}
 	for name, spec := range list {
 		for move, moveTo := range moves {

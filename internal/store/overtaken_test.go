@@ -11,7 +11,7 @@ import (
 // A caller reads the clock before the store takes a lock, so a later request can come first. The
 // overtaken request gets the last token, and can give the token back.
 func TestOvertakenRequest(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		t.Run(name, func(t *testing.T) {
 			s, r := newStore(0), store.Request{Rule: newRule(t, 0, spec), Digest: digest("alice"), Tokens: 9}
 			const early, late = second, second + 1000

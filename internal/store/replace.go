@@ -21,9 +21,9 @@ var ErrNoRoom = errors.New("store: MaxMemory has no room for all buckets")
 // if the copy lacked it. If the copy can't even be split into buckets, it counts as one unreadable
 // item, and the partition is unchanged.
 func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instant) error {
-	return s.receive(partition, copy, now, func(sh *shard, records []record) {
+	return s.applyCopy(partition, copy, now, func(sh *shard, records []record) {
 		if whole {
-			sh.arrivedAt[partition/shardCount] = now
+			sh.copyArrivedAt[partition/shardCount] = now
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.id.Partition() == partition })
 		}
 		for i := range records {
@@ -33,14 +33,14 @@ func (s *Store) Replace(partition int, copy []byte, whole bool, now clock.Instan
 	})
 }
 
-// Outdated names the side of a merge whose restored buckets are discarded, because the other side
+// OutdatedSide names the side of a merge whose restored buckets are discarded, because the other side
 // holds newer versions of them. A bucket is restored if it came from an earlier merge, and no owner
 // has changed it since.
-type Outdated uint8
+type OutdatedSide uint8
 
 // The sides of a merge.
 const (
-	NoneOutdated Outdated = iota
+	NoneOutdated OutdatedSide = iota
 	OursOutdated
 	TheirsOutdated
 )
@@ -50,8 +50,8 @@ const (
 // the copy was made.
 //
 // Changes doesn't report merged buckets. The errors are those of Replace.
-func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now clock.Instant) error {
-	return s.receive(partition, copy, made, func(sh *shard, records []record) {
+func (s *Store) Merge(partition int, copy []byte, outdated OutdatedSide, made, now clock.Instant) error {
+	return s.applyCopy(partition, copy, made, func(sh *shard, records []record) {
 		if outdated == OursOutdated {
 			s.removeIf(sh, 0, math.MaxInt, func(e *entry) bool { return e.spec&restoredFlag != 0 && e.id.Partition() == partition })
 		}
@@ -68,11 +68,11 @@ func (s *Store) Merge(partition int, copy []byte, outdated Outdated, made, now c
 // BucketSet is a set of bucket IDs.
 type BucketSet map[Digest]bool
 
-// Overwritten returns the buckets that Replace overwrites with a copy. nil means the whole
+// OverwrittenBuckets returns the buckets that Replace overwrites with a copy. nil means the whole
 // partition.
-func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.Instant) BucketSet {
+func (s *Store) OverwrittenBuckets(partition int, copy []byte, whole bool, now clock.Instant) BucketSet {
 	set := BucketSet{}
-	_ = s.receive(partition, copy, now, func(_ *shard, records []record) { // Replace already reported the error
+	_ = s.applyCopy(partition, copy, now, func(_ *shard, records []record) { // Replace already reported the error
 		if whole {
 			set = nil
 			return
@@ -84,9 +84,9 @@ func (s *Store) Overwritten(partition int, copy []byte, whole bool, now clock.In
 	return set
 }
 
-// receive decodes a copy, and then calls apply with the readable buckets, under the lock of the
+// applyCopy decodes a copy, and then calls apply with the readable buckets, under the lock of the
 // shard.
-func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply func(*shard, []record)) error {
+func (s *Store) applyCopy(partition int, copy []byte, made clock.Instant, apply func(*shard, []record)) error {
 	s.buffers.mu.Lock()
 	defer s.buffers.mu.Unlock()
 	records, skipped, err := s.readCopy(copy, partition, int64(made))
@@ -98,9 +98,9 @@ func (s *Store) receive(partition int, copy []byte, made clock.Instant, apply fu
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	*sh.journal(partition) = journal{}
-	lostBefore := sh.counts.lost
+	lostBefore := sh.counts.lostBuckets
 	apply(sh, records)
-	if sh.counts.lost > lostBefore {
+	if sh.counts.lostBuckets > lostBefore {
 		return errors.Join(ErrNoRoom, skipped.Err())
 	}
 	return skipped.Err()
@@ -128,12 +128,12 @@ func (s *Store) replace(sh *shard, id Digest, b limit.Bucket, flags uint32, now 
 		if b.Part == nil {
 			return
 		}
-		if !s.makeRoom(sh, id, bucketBytes(b.Part), copiedKey, now) {
-			sh.counts.lost++
+		if !s.makeRoom(sh, id, bucketBytes(b.Part), copiedKeyFactor, now) {
+			sh.counts.lostBuckets++
 			return
 		}
 		e = s.insert(sh, id, b.Part, now)
 	}
-	s.save(sh, e, b)
+	s.setEntry(sh, e, b)
 	e.spec = e.spec&^copiedFlags | flags
 }

@@ -10,26 +10,26 @@ const (
 	// reservedEntryBytes is the memory per entry in a table at its maximum load factor of 7/8.
 	reservedEntryBytes = 46
 	// evictScanLen is the number of table slots that makeRoom scans for full buckets to evict.
-	evictSlots = 16
+	evictScanLen = 16
 )
 
 // memoryFactor bounds the memory of one rule: a new bucket is stored only while the rule's buckets
 // take at most this factor times the free memory. So no rule can take all memory, and the bound
 // needs no setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
 // Switches, 1998).
-type priority int
+type memoryFactor int
 
 const (
 	// newKeyFactor applies to keys without a bucket. It lets one flooded rule take 3/4 of the
 	// memory, and two rules 3/7 each.
-	newKey priority = 3
+	newKeyFactor memoryFactor = 3
 	// copiedKeyFactor applies to buckets from other replicas, and lets one rule take 5/6. It
 	// exceeds newKeyFactor, so that copies still fit if their sender fills up a little later than
 	// this replica.
-	copiedKey priority = 5
+	copiedKeyFactor memoryFactor = 5
 	// knownKeyFactor applies to additional buckets of a stored key, and to blocks. One rule can
 	// take 15/16.
-	knownKey priority = 15
+	knownKeyFactor memoryFactor = 15
 )
 
 // ruleBytes tracks the memory of each rule's buckets, indexed by the top 12 bits of the rule's tag.
@@ -45,11 +45,11 @@ func bucketBytes(part *limit.Part) int { return reservedEntryBytes + part.ExtraB
 
 // makeRoom reports whether the given number of bytes is available for buckets of the rule that id
 // belongs to. If necessary, it removes some full buckets first.
-func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64) bool {
+func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p memoryFactor, now int64) bool {
 	if s.hasRoom(id, bytes, p) {
 		return true
 	}
-	sh.evictCursor = s.removeIf(sh, sh.evictCursor, evictSlots, func(e *entry) bool { return e.fullAt <= now })
+	sh.evictCursor = s.removeIf(sh, sh.evictCursor, evictScanLen, func(e *entry) bool { return e.fullAt <= now })
 	if sh.evictCursor >= len(sh.slots) {
 		sh.evictCursor = 0
 	}
@@ -59,7 +59,7 @@ func (s *Store) makeRoom(sh *shard, id Digest, bytes int, p priority, now int64)
 // hasRoom reports whether id's rule may use the given number of additional bytes. The bound applies
 // to the whole store, because a replica holds only some partitions, and so uses the shards
 // unevenly. Two shards may take the last bytes at the same time, which does no harm.
-func (s *Store) hasRoom(id Digest, bytes int, p priority) bool {
+func (s *Store) hasRoom(id Digest, bytes int, p memoryFactor) bool {
 	if s.maxBytes == 0 {
 		return true
 	}
@@ -73,26 +73,26 @@ func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64)
 	if !b.isDirty || b.after.IsFull(now) || sh.find(b.id) != nil {
 		return true
 	}
-	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part), knownKey, now)
+	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part), knownKeyFactor, now)
 }
 
 // fallBackToShared tries to make room for those limits of a key that have no entry. If that fails,
 // it redirects them to shared buckets, and returns true. Even with room, a new key starts from the
 // state of the shared buckets, because it may have used them before.
 func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64) bool {
-	p, needed := newKey, 0
+	p, needed := newKeyFactor, 0
 	for i := range limits {
 		if limits[i].before.Part == nil {
 			needed += bucketBytes(limits[i].part)
 		} else {
-			p = knownKey
+			p = knownKeyFactor
 		}
 	}
 	if needed == 0 {
 		return false
 	}
 	hasRoom := s.makeRoom(sh, d, needed, p, now)
-	if hasRoom && (p == knownKey || sh.sharedCount == 0) {
+	if hasRoom && (p == knownKeyFactor || sh.sharedCount == 0) {
 		return false
 	}
 	for i := range limits {
@@ -102,7 +102,7 @@ func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64
 		}
 		id := sharedID(d, b.part)
 		if !hasRoom {
-			id = s.chooseShared(sh, d, b.part, i)
+			id = s.chooseSharedID(sh, d, b.part, i)
 			b.id = id
 		}
 		b.before = s.load(sh, sh.find(id))
@@ -122,8 +122,8 @@ func sharedID(d Digest, part *limit.Part) Digest {
 // rules with that limit ID do, and finally all limits at that index. Shared buckets take up to an
 // eighth of Config.MaxBytes in addition, and even the smallest store has room for those of four
 // limits.
-func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) Digest {
-	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKey) || s.specs.has(part)
+func (s *Store) chooseSharedID(sh *shard, d Digest, part *limit.Part, index int) Digest {
+	hasRoomForSpec := s.hasRoom(d, specBytes, copiedKeyFactor) || s.specs.has(part)
 	fits := func(times int) bool {
 		return hasRoomForSpec && (sh.sharedBytes < times*s.maxBytes/shardCount/16 || sh.sharedCount < times*4*partitionsPerShard)
 	}
@@ -143,9 +143,9 @@ func (s *Store) chooseShared(sh *shard, d Digest, part *limit.Part, index int) D
 // probability of 2^-54.
 func isShared(id Digest) bool { return id.Hi<<partitionBits == 0 }
 
-// slotsFor returns the length of a table for the given number of entries. A third of the slots is
+// tableLenFor returns the length of a table for the given number of entries. A third of the slots is
 // free, if the shard's share of Config.MaxBytes allows.
-func (s *Store) slotsFor(sh *shard, entries int) int {
+func (s *Store) tableLenFor(sh *shard, entries int) int {
 	slots := entries + entries/2
 	if used := s.usedBytes.Load(); s.maxBytes > 0 && used > 0 {
 		share := float64(int64(s.maxBytes)-s.specs.bytes.Load()) * float64(sh.bytes) / float64(used)

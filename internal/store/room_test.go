@@ -23,7 +23,7 @@ func flood(t testing.TB, s *store.Store, rule *limit.Rule, from, to int64) {
 
 // New keys fill the memory. A key that was there before gets its rate, no more and no less.
 func TestFloodOfNewKeys(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		t.Run(name, func(t *testing.T) {
 			rule := newRule(t, 1, tokenBucket(1000, second), spec, tokenBucket(1000, hour))
 			s, admitted := newStore(1<<20), 0
@@ -79,10 +79,10 @@ func TestFloodStaysInItsRule(t *testing.T) {
 	for name, fill := range map[string]func(*store.Store){
 		"new keys": func(s *store.Store) { send(s, store.Request{Rule: daily, Tokens: 10}, 50_000) },
 		"four limits": func(s *store.Store) {
-			send(s, store.Request{Rule: newRule(t, 0, tokenBucket(10, day), specs["fixed window"], specs["sliding window"], tokenBucket(10, hour)), Tokens: 10}, 25_000)
+			send(s, store.Request{Rule: newRule(t, 0, tokenBucket(10, day), specTable["fixed window"], specTable["sliding window"], tokenBucket(10, hour)), Tokens: 10}, 25_000)
 		},
 		"logs": func(s *store.Store) {
-			send(s, store.Request{Rule: newRule(t, 0, specs["sliding log"]), Tokens: 10}, 20_000)
+			send(s, store.Request{Rule: newRule(t, 0, specTable["sliding log"]), Tokens: 10}, 20_000)
 		},
 		"penalties": func(s *store.Store) {
 			rule := newRule(t, 1, tokenBucket(10, day), tokenBucket(5, day))
@@ -226,14 +226,14 @@ func TestSharedBucketsDoNotMove(t *testing.T) {
 
 func TestMemoryOfAFlood(t *testing.T) {
 	const maxBytes, fixed = 4 << 20, 1 << 18
-	for name, spec := range map[string]limit.Spec{"token bucket": specs["token bucket"], "log": specs["sliding log"]} {
+	for name, spec := range map[string]limit.Spec{"token bucket": specTable["token bucket"], "log": specTable["sliding log"]} {
 		before := heap()
 		s := store.New(store.Config{MaxBytes: maxBytes})
 		rule := newRule(t, 0, spec)
 		var v store.Verdict
 		for i := range uint64(100_000) {
 			d := store.Digest{Hi: i * 0x9e3779b97f4a7c15, Lo: i * 0xd1342543de82ef95 >> 32}
-			s.DecideCopy(&store.Request{Rule: rule, Digest: d, Tokens: 1}, 0, &v)
+			s.DecideFromCopy(&store.Request{Rule: rule, Digest: d, Tokens: 1}, 0, &v)
 		}
 		if grown, stats := heap()-before, s.Stats(); grown > maxBytes+fixed || stats.Bytes > maxBytes+fixed {
 			t.Errorf("%s: the heap grows by %d bytes, allowed are %d: %+v", name, grown, maxBytes, stats)
@@ -247,7 +247,7 @@ func TestMemoryOfABucket(t *testing.T) {
 	s, rule := newStore(0), newRule(t, 0, tokenBucket(10, second))
 	var v store.Verdict
 	for i := range uint64(60_000) {
-		s.DecideCopy(&store.Request{Rule: rule, Digest: store.Digest{Hi: i << 54, Lo: i * 0x9e3779b97f4a7c15}, Tokens: 1}, 0, &v)
+		s.DecideFromCopy(&store.Request{Rule: rule, Digest: store.Digest{Hi: i << 54, Lo: i * 0x9e3779b97f4a7c15}, Tokens: 1}, 0, &v)
 		if i%5000 == 4999 {
 			if stats := s.Stats(); i > 30_000 && stats.Bytes > 64*stats.Buckets {
 				t.Fatalf("Stats() shows %d bytes for %d buckets, want at most 64 per bucket", stats.Bytes, stats.Buckets)
@@ -288,7 +288,7 @@ func TestAnyPartitionsCanUseAllMemory(t *testing.T) {
 // can't share by limit.
 func TestMemoryOfManyLimits(t *testing.T) {
 	const maxBytes, fixed = 4 << 20, 1 << 18
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		for _, hasOwnPeriod := range []bool{false, true} {
 			if spec.Calendar && hasOwnPeriod {
 				continue // a calendar has four periods
@@ -310,7 +310,7 @@ func TestMemoryOfManyLimits(t *testing.T) {
 					t.Fatal(err)
 				}
 				d := store.Digest{Hi: i * 0x9e3779b97f4a7c15, Lo: i * 0xd1342543de82ef95 >> 32}
-				s.DecideCopy(&store.Request{Rule: rule, Digest: d, Tokens: 1}, 0, &v)
+				s.DecideFromCopy(&store.Request{Rule: rule, Digest: d, Tokens: 1}, 0, &v)
 			}
 			grown, stats := heap()-before, s.Stats()
 			if grown > maxBytes*9/8+partitions*768 || grown > int64(stats.Bytes)*9/8+fixed {

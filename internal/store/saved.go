@@ -23,12 +23,12 @@ type journal struct {
 // add records a changed bucket. To bound its memory, the journal resets to the zero value once it
 // holds more than about an eighth of its partition's buckets.
 func (j *journal) add(id Digest, sh *shard) {
-	const least = 32
+	const minCapacity = 32
 	if j.ids == nil {
 		return
 	}
 	j.ids[id] = true
-	if len(j.ids) > max(least, int(sh.used)/partitionsPerShard/8) {
+	if len(j.ids) > max(minCapacity, int(sh.used)/partitionsPerShard/8) {
 		*j = journal{}
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// specs interns the Specs of all entries, so that an entry needs to store only a number. A number
+// specTable interns the Specs of all entries, so that an entry needs to store only a number. A number
 // is reused once no entry refers to it.
-type specs struct {
-	list           atomic.Pointer[[]*spec] // indexed by number; element 0 is unused
-	minSavedPeriod time.Duration           // Config.SnapshotMinPeriod
-	bytes          atomic.Int64            // memory used by all specs
+type specTable struct {
+	list           atomic.Pointer[[]*internedSpec] // indexed by number; element 0 is unused
+	minSavedPeriod time.Duration                   // Config.SnapshotMinPeriod
+	bytes          atomic.Int64                    // memory used by all specs
 
 	// mu guards the fields below, and writes to list. It may be locked while a shard is locked.
 	mu      sync.RWMutex
 	index   map[limit.Spec]uint32
-	encoded map[string]*spec
+	encoded map[string]*internedSpec
 	free    []uint32
 }
 
 // internedSpec is the store's single copy of a limit.Spec, which all entries with that Spec share.
-type spec struct {
+type internedSpec struct {
 	limit.Part        // the ID is unset
 	encoded    []byte // wire form, read by limit.DecodeRule
 	isSaved    bool   // snapshots include its buckets; see Config.SnapshotMinPeriod
@@ -36,18 +36,18 @@ type spec struct {
 // specBytes is the memory of a spec, including its algorithm and its map entries.
 const specBytes = 768
 
-func newSpecs(minSaved time.Duration) *specs {
-	s := &specs{minSavedPeriod: minSaved, index: make(map[limit.Spec]uint32), encoded: make(map[string]*spec)}
-	s.list.Store(&[]*spec{nil})
+func newSpecs(minSaved time.Duration) *specTable {
+	s := &specTable{minSavedPeriod: minSaved, index: make(map[limit.Spec]uint32), encoded: make(map[string]*internedSpec)}
+	s.list.Store(&[]*internedSpec{nil})
 	return s
 }
 
 // at returns the spec with number i. The caller must hold the shard lock of an entry that uses it,
 // or s.mu.
-func (s *specs) at(i uint32) *spec { return (*s.list.Load())[i] }
+func (s *specTable) at(i uint32) *internedSpec { return (*s.list.Load())[i] }
 
 // has reports whether any entry uses part's Spec.
-func (s *specs) has(part *limit.Part) bool {
+func (s *specTable) has(part *limit.Part) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.index[part.Spec] != 0
@@ -55,7 +55,7 @@ func (s *specs) has(part *limit.Part) bool {
 
 // acquire adds a reference to part's Spec, and returns the Spec's number. If the Spec is new, its
 // memory is added to the counter payer.
-func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
+func (s *specTable) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	s.mu.RLock()
 	i, ok := s.index[part.Spec]
 	if ok {
@@ -75,12 +75,12 @@ func (s *specs) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	return i
 }
 
-func (s *specs) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
+func (s *specTable) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
 	rule, err := limit.NewRule([]limit.Part{{Spec: numbers}}, 0)
 	if err != nil {
 		panic(err) // impossible: NewRule has accepted this Spec before
 	}
-	added := &spec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSavedPeriod, ruleBytes: payer}
+	added := &internedSpec{Part: rule.Parts[0], encoded: []byte(rule.Encoded), isSaved: fillTime(&numbers) >= s.minSavedPeriod, ruleBytes: payer}
 	s.addBytes(added, +specBytes)
 	list := *s.list.Load()
 	if last := len(s.free) - 1; last >= 0 {
@@ -95,7 +95,7 @@ func (s *specs) add(numbers limit.Spec, payer *atomic.Int64) (i uint32) {
 	return i
 }
 
-func (s *specs) addBytes(one *spec, bytes int64) {
+func (s *specTable) addBytes(one *internedSpec, bytes int64) {
 	s.bytes.Add(bytes)
 	one.ruleBytes.Add(bytes)
 }
@@ -107,7 +107,7 @@ func fillTime(s *limit.Spec) time.Duration {
 }
 
 // release drops a reference to spec i, and frees the spec if that was the last one.
-func (s *specs) release(i uint32) {
+func (s *specTable) release(i uint32) {
 	if s.at(i).refs.Add(-1) > 0 {
 		return
 	}
@@ -126,7 +126,7 @@ func (s *specs) release(i uint32) {
 
 // decode returns the limit for an encoded Spec. It doesn't allocate if the Spec is already
 // interned.
-func (s *specs) decode(encoded []byte) (*limit.Part, error) {
+func (s *specTable) decode(encoded []byte) (*limit.Part, error) {
 	s.mu.RLock()
 	known := s.encoded[string(encoded)]
 	s.mu.RUnlock()
@@ -138,7 +138,7 @@ func (s *specs) decode(encoded []byte) (*limit.Part, error) {
 		return nil, err
 	}
 	if len(rule.Parts) != 1 {
-		return nil, errBucket
+		return nil, errInvalidBucket
 	}
 	return &rule.Parts[0], nil
 }

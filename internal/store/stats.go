@@ -3,7 +3,7 @@ package store
 import "github.com/shoal-dev/shoal/internal/limit"
 
 // counts holds a shard's counters for Stats.
-type counts struct{ overflow, owed, forgiven, lost int64 }
+type counts struct{ sharedDecisions, debtTokens, forgivenTokens, lostBuckets int64 }
 
 // countDebt adds the new debt of a charge to the shard's counters. With several limits, it uses the
 // largest increase.
@@ -13,7 +13,7 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 		b := &limits[i]
 		most = max(most, b.after.Debt(t)-b.before.Debt(t))
 	}
-	sh.counts.owed += most
+	sh.counts.debtTokens += most
 }
 
 // Stats describes the memory of a Store, and the effects of a lack of memory.
@@ -38,10 +38,10 @@ func (s *Store) Stats() Stats {
 		sh.mu.Lock()
 		stats.Buckets += int(sh.used)
 		stats.Shared += sh.sharedCount
-		stats.Overflow += sh.counts.overflow
-		stats.Owed += sh.counts.owed
-		stats.Forgiven += sh.counts.forgiven
-		stats.Lost += sh.counts.lost
+		stats.Overflow += sh.counts.sharedDecisions
+		stats.Owed += sh.counts.debtTokens
+		stats.Forgiven += sh.counts.forgivenTokens
+		stats.Lost += sh.counts.lostBuckets
 		sh.mu.Unlock()
 	}
 	return stats

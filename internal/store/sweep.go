@@ -11,8 +11,8 @@ import (
 const (
 	// The time between sweeps grows by 250 ms for every 16384 hash table slots. So sweeping costs
 	// 0.1% of a core, for any number of buckets.
-	sweepInterval = 250 * time.Millisecond
-	sweepSlots    = 16 << 10
+	sweepInterval         = 250 * time.Millisecond
+	slotsPerSweepInterval = 16 << 10
 	// maxSweepInterval bounds the time for which a full bucket takes memory.
 	maxSweepInterval = time.Minute
 	// slotsPerLock is how many table slots Sweep scans before it releases a shard's lock.
@@ -37,7 +37,7 @@ func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 	if first == math.MaxInt64 && s.retired.bytes.Load() == 0 {
 		return 0
 	}
-	soonest := sweepInterval * time.Duration(1+slots/sweepSlots)
+	soonest := sweepInterval * time.Duration(1+slots/slotsPerSweepInterval)
 	return max(soonest, min(time.Duration(first-now), maxSweepInterval))
 }
 

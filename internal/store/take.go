@@ -20,13 +20,13 @@ func (k keyBuckets) take(r *Request, t limit.Time) Verdict {
 	for i := range k.limits {
 		delay, wait := k.tryLimit(&k.limits[i], tokens, r.MaxWait, t)
 		longestDelay, waits[i] = max(longestDelay, delay), wait
-		v = k.deny(v, i, wait)
+		v = k.denyIfLonger(v, i, wait)
 	}
 	isPenalized := false
 	for i := range k.penalties {
 		b, index := &k.penalties[i], len(k.limits)+i
 		b.after, waits[index] = b.before.Take(b.part, 1, t)
-		v = k.deny(v, index, waits[index])
+		v = k.denyIfLonger(v, index, waits[index])
 		isPenalized = isPenalized || waits[index] > 0
 	}
 	if v.Allowed {
@@ -62,8 +62,8 @@ func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t l
 	if maxWait <= 0 || !k.canQueue(b.part) {
 		return 0, wait
 	}
-	current := b.before.Under(b.part, t)
-	if !current.IsUnder(b.part) {
+	current := b.before.ConvertedTo(b.part, t)
+	if !current.HasLimit(b.part) {
 		// The limit was changed, and the bucket still refills under the old one. Deny the request,
 		// because a queue that never empties would keep the old rate in force.
 		return 0, wait
@@ -78,16 +78,16 @@ func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t l
 
 // queueTime returns the time until the earlier requests have left the queue of a LeakyBucket.
 func (b *bucket) queueTime(t limit.Time) time.Duration {
-	if !b.part.Queues() {
+	if !b.part.DelaysRequests() {
 		return 0
 	}
-	_, reset := b.before.Under(b.part, t).Left(b.part, t)
+	_, reset := b.before.ConvertedTo(b.part, t).Remaining(b.part, t)
 	return time.Duration(reset)
 }
 
 // isConverted reports whether the request converted the bucket from a former limit to a new one.
 func (b *bucket) isConverted(t limit.Time) bool {
-	return !b.before.IsFull(t.Now) && !b.before.IsUnder(b.after.Part)
+	return !b.before.IsFull(t.Now) && !b.before.HasLimit(b.after.Part)
 }
 
 // penalize commits the token that take charged to each penalty. A penalty that is now empty takes
@@ -101,7 +101,7 @@ func (k keyBuckets) penalize(v Verdict, t limit.Time) Verdict {
 		b := &k.penalties[i]
 		b.isDirty = true
 		_, wait := b.after.Take(b.part, 1, t)
-		v = k.deny(v, len(k.limits)+i, wait)
+		v = k.denyIfLonger(v, len(k.limits)+i, wait)
 	}
 	return v
 }
@@ -113,7 +113,7 @@ func (k keyBuckets) canQueue(part *limit.Part) bool {
 	if !part.CanOwe() {
 		return false
 	}
-	if part.IsSteady() {
+	if part.RefillsSteadily() {
 		return true
 	}
 	for i := range k.limits {
@@ -129,15 +129,15 @@ func (k keyBuckets) available(t limit.Time) int64 {
 	least := int64(math.MaxInt64)
 	for i := range k.limits {
 		b := &k.limits[i]
-		remaining, _ := b.before.Under(b.part, t).Left(b.part, t)
+		remaining, _ := b.before.ConvertedTo(b.part, t).Remaining(b.part, t)
 		least = min(least, remaining-b.part.Reserved)
 	}
 	return least
 }
 
-// deny returns a denial by the limit or penalty at index if wait exceeds v.RetryAfter, and
+// denyIfLonger returns a denial by the limit or penalty at index if wait exceeds v.RetryAfter, and
 // otherwise v. So the longest wait wins.
-func (k keyBuckets) deny(v Verdict, index int, wait int64) Verdict {
+func (k keyBuckets) denyIfLonger(v Verdict, index int, wait int64) Verdict {
 	if time.Duration(wait) <= v.RetryAfter {
 		return v
 	}

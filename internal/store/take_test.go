@@ -13,7 +13,7 @@ import (
 // Requests that reserve their turns at once pass at the same times as requests of a single caller
 // who tries again after each RetryAfter.
 func TestTurnsAreThoseOfAPatientCaller(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		rule, waiting, patient := newRule(t, 0, spec, tokenBucket(12, day)), newStore(0), newStore(0)
 		now := int64(0)
 		for i := range 40 {
@@ -55,7 +55,7 @@ func TestTooLongToWait(t *testing.T) {
 }
 
 func TestAtMost(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		s, rule := newStore(0), newRule(t, 0, spec, tokenBucket(7, day))
 		for _, c := range []struct{ tokens, charged int64 }{{4, 4}, {0, 0}, {4, 3}, {4, 0}, {1, 0}} {
 			v := ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Tokens: c.tokens, AtMost: true}, 0)
@@ -68,7 +68,7 @@ func TestAtMost(t *testing.T) {
 
 // Requests of low priority leave tokens for others.
 func TestKeptTokens(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		rule := newRule(t, 0, spec)
 		parts := []limit.Part{rule.Parts[0]}
 		parts[0].Reserved = 4
@@ -91,7 +91,7 @@ func TestKeptTokens(t *testing.T) {
 
 // A block denies everything until its end, also after the key has moved. Tokens stay as they are.
 func TestBlock(t *testing.T) {
-	for name, spec := range specs {
+	for name, spec := range specTable {
 		for move, moveTo := range moves {
 			rule, owner, standby := newRule(t, 0, spec), newStore(0), newStore(0)
 			block := func(s *store.Store, d time.Duration, now int64) {

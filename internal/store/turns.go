@@ -15,8 +15,8 @@ import (
 //
 // Cancelled turns are neither copied nor handed over. A forgotten one stays unused, which is safe.
 
-// maxCancelled bounds the cancelled turns that a shard remembers.
-const maxCancelled = 4096
+// maxCancelledTurns bounds the cancelled turns that a shard remembers.
+const maxCancelledTurns = 4096
 
 // turn is the position of a request in the queue of one bucket.
 type turn struct {
@@ -30,10 +30,10 @@ type cancelledTurns struct {
 	turns []turn      // sorted by time
 }
 
-// cancel refunds a queued request under each limit where its turn is the last, and otherwise
+// cancelTurn refunds a queued request under each limit where its turn is the last, and otherwise
 // remembers the turn for a later refund. Verdict.Charged is 0 if neither is possible under some
 // limit.
-func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
+func (sh *shard) cancelTurn(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 	cancelled := turn{time: t.Now - int64(r.Age), tokens: r.Tokens}
 	refunded := r.Tokens
 	for i := range k.limits {
@@ -45,7 +45,7 @@ func (sh *shard) cancel(k keyBuckets, r limit.Receipt, t limit.Time) Verdict {
 		switch {
 		case isLastTurn(b.before, cancelled, t):
 			b.set(refundTurn(b.before, cancelled, t))
-		case cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelled:
+		case cancelled.time > t.Now && sh.cancelledCount+len(waiting) < maxCancelledTurns:
 			index, _ := slices.BinarySearchFunc(waiting, cancelled, func(a, b turn) int { return cmp.Compare(a.time, b.time) })
 			waiting = slices.Insert(waiting, index, cancelled)
 		default:
@@ -68,7 +68,7 @@ func isLastTurn(b limit.Bucket, u turn, t limit.Time) bool {
 	// u is last if, by its time, the usage has fallen to the level at which a request may start: no
 	// debt, or in a leaky bucket only its own tokens. A later turn would keep the usage higher.
 	usedAtTurn := b.Part.Spec.Burst
-	if b.Part.Queues() {
+	if b.Part.DelaysRequests() {
 		usedAtTurn = min(u.tokens, usedAtTurn)
 	}
 	return b.Part.TimeUntilUsage(b.State, usedAtTurn, t) <= max(0, u.time-t.Now)

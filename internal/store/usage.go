@@ -27,12 +27,12 @@ func InspectRequest(rule *limit.Rule, d Digest, part int) Request {
 // it.
 func (k keyBuckets) usage(r *Request, blocked time.Duration, t limit.Time) Usage {
 	b := k.at(int(min(r.Tokens, int64(len(k.limits)+len(k.penalties)-1))))
-	current := b.before.Under(b.part, t)
+	current := b.before.ConvertedTo(b.part, t)
 	if denied, wait := b.before.Take(b.part, 1, t); wait > 0 {
 		// Report the bucket as a denial would leave it, which may be under a former limit.
 		current = denied
 	}
-	_, reset := current.Left(b.part, t)
+	_, reset := current.Remaining(b.part, t)
 	return Usage{Used: current.Used(t), Debt: current.Debt(t), ResetAfter: time.Duration(reset), Blocked: blocked, IsShared: isShared(b.id)}
 }
 

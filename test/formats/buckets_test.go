@@ -88,7 +88,7 @@ func TestGoldenBuckets(t *testing.T) {
 		digest := digestOf(rule, "alice")
 		partition := digest.Partition()
 		decide := func(s *store.Store, op store.Op, tokens int64, now time.Duration) (v store.Verdict) {
-			s.DecideCopy(&store.Request{Rule: opaque.Rule(rule).Compiled, Digest: digest, Op: op, Tokens: tokens}, clock.Instant(now), &v)
+			s.DecideFromCopy(&store.Request{Rule: opaque.Rule(rule).Compiled, Digest: digest, Op: op, Tokens: tokens}, clock.Instant(now), &v)
 			return v
 		}
 		writer := store.New(store.Config{Epoch: midnight.UnixNano()})

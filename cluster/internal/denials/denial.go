@@ -70,7 +70,7 @@ func (d *denial) minRetryAfter(r *store.Request) time.Duration {
 		return 0
 	}
 	asked := limit.Time{Now: int64(d.asked), Wall: d.epoch + int64(d.asked)}
-	return time.Duration(r.Rule.Parts[d.verdict.Limit].LeastWait(d.tokens-tokens, int64(wait), asked))
+	return time.Duration(r.Rule.Parts[d.verdict.Limit].WaitLowerBound(d.tokens-tokens, int64(wait), asked))
 }
 
 func (d *denial) verdictAt(now clock.Instant) store.Verdict {

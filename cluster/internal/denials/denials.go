@@ -156,7 +156,7 @@ func (c *Cache) ObserveChange(r *store.Request, now clock.Instant) {
 	s.changedAt = max(s.changedAt, now)
 	switch {
 	case e == nil:
-	case r.GivesBack():
+	case r.CanEndDenial():
 		e.validity = invalid
 	case e.validity == fresh:
 		e.validity = stale // the cached RetryAfter is now too short

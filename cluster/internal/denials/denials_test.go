@@ -178,7 +178,7 @@ func TestRecall(t *testing.T) {
 			owner := store.New(store.Config{MaxBytes: 1 << 20})
 			ask := func(op store.Op, tokens int64, now clock.Instant) (r store.Request, v store.Verdict) {
 				r = store.Request{Rule: rule, Digest: request.Digest, Op: op, Tokens: tokens}
-				owner.DecideCopy(&r, now, &v)
+				owner.DecideFromCopy(&r, now, &v)
 				return r, v
 			}
 			for _, tokens := range []int64{used, 5} {

@@ -113,7 +113,7 @@ func (m *Membership) awaitDeath(ctx context.Context, member *Member) {
 // rejoin repeatedly joins a suspected member, so that the member learns of the suspicion and can
 // refute it. memberlist no longer contacts a node that it has declared dead.
 func (m *Membership) rejoin(ctx context.Context, member *Member) {
-	for idle.Sleep(ctx, m.config.Lag.Stretch(recheckInterval)) {
+	for idle.Sleep(ctx, m.config.Lag.StretchTimeout(recheckInterval)) {
 		_ = m.join(member.Address)
 	}
 }

@@ -50,7 +50,7 @@ func (g *group) standby(key string) *member {
 // for the whole burst must wait until the consumption is gone.
 func usedOf(m *member, key string) int64 {
 	var v store.Verdict
-	m.Store.DecideCopy(&store.Request{Rule: twentyPerDay, Digest: digestOf(key), Op: store.Peek, Tokens: 20}, m.Now(), &v)
+	m.Store.DecideFromCopy(&store.Request{Rule: twentyPerDay, Digest: digestOf(key), Op: store.Peek, Tokens: 20}, m.Now(), &v)
 	perToken := day / 20
 	return (int64(v.RetryAfter) + perToken - 1) / perToken
 }

@@ -76,7 +76,7 @@ func FuzzOwnershipMessages(f *testing.F) {
 	for i := range uint32(4) {
 		r := requestIn(uint64(i))
 		other := store.New(store.Config{})
-		other.DecideCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
+		other.DecideFromCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
 		position, buckets := &pb.Position{Version: &pb.Version{Counter: 9, Incarnation: 2}, Seq: 1}, other.AppendCopy(nil, int(i), 1)
 		entry := &reports.Entry{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Deltas: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.RequestCharge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
 		entry.Refused = []reports.Refund{{RequestCharge: reports.RequestCharge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
@@ -110,7 +110,7 @@ func checkAfter(t *testing.T, o *Ownership, batch []byte) {
 		var v store.Verdict
 		r := requestIn(i)
 		if !o.Store.Decide(r, fuzzTime, &v) {
-			o.Store.DecideCopy(r, fuzzTime, &v)
+			o.Store.DecideFromCopy(r, fuzzTime, &v)
 		}
 		if v.Remaining < 0 || v.Remaining > 100 || v.Allowed != (v.RetryAfter == 0) {
 			t.Errorf("Decide(partition %d) = %+v, want 0 to 100 remaining, and RetryAfter exactly if denied", i, v)

@@ -169,7 +169,7 @@ func (o *Ownership) Restore(name string, whole, changes []byte, age time.Duratio
 		}
 		if age < 0 && p.Copy != nil {
 			var err error
-			p.Copy.Buckets, err = o.Store.Realigned(int(p.Partition), p.Copy.Buckets, -age, made)
+			p.Copy.Buckets, err = o.Store.RealignCopy(int(p.Partition), p.Copy.Buckets, -age, made)
 			skipped.Add(err)
 		}
 		o.restore(int(p.Partition), p.Copy, name, made.Add(-min(max(0, time.Duration(p.Age)), maxSiblingAge)))

@@ -287,7 +287,7 @@ func (x *trial) restoreAll(m *member, age time.Duration) {
 	s := store.New(store.Config{})
 	var partitions []int
 	for i, key := range x.keys {
-		s.DecideCopy(&store.Request{Rule: x.ruleOfKey(i), Digest: digestOf(key), Tokens: 3}, x.now(), new(store.Verdict))
+		s.DecideFromCopy(&store.Request{Rule: x.ruleOfKey(i), Digest: digestOf(key), Tokens: 3}, x.now(), new(store.Verdict))
 		partitions = append(partitions, digestOf(key).Partition())
 	}
 	slices.Sort(partitions)

@@ -65,7 +65,7 @@ func TestAKeyGetsAtMostTheSlackTooMany(t *testing.T) {
 		send := func(r store.Request, answer func(store.Verdict)) {
 			messages = append(messages, func() {
 				var v store.Verdict
-				owner.DecideCopy(&r, clock.Instant(now), &v)
+				owner.DecideFromCopy(&r, clock.Instant(now), &v)
 				charged += v.Charged
 				if r.Op == store.Take {
 					admit(v.Charged)
