@@ -19,7 +19,7 @@ const (
 	dashboardPath = "/_shoal/"
 	// maxBodySize is the maximum size of a request body in bytes. A replica discards an unread body
 	// of this size instead of closing the connection, so the balancer always receives the response.
-	maxBody = 128 << 10
+	maxBodySize = 128 << 10
 )
 
 // balancer is an HTTP proxy that sends each request to the next replica.
@@ -38,7 +38,7 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 			r.Out.URL.Host = "replica"             // roundRobin sets the address
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // pass on even an invalid query
 			r.SetXForwarded()                      // ReverseProxy removed the client's X-Forwarded-*
-			secret.sign(r.Out.Header)
+			secret.addToHeader(r.Out.Header)
 		},
 		Transport:    replicas,
 		ErrorHandler: proxyError(failures),
@@ -57,7 +57,7 @@ func newBalancer(l net.Listener, replicas *roundRobin, secret *balancerSecret, r
 			http.Redirect(w, r, dashboardPath, http.StatusFound)
 		default:
 			if r.Body != http.NoBody {
-				r.Body = clientBody{http.MaxBytesReader(w, r.Body, maxBody)}
+				r.Body = clientBody{http.MaxBytesReader(w, r.Body, maxBodySize)}
 			}
 			proxy.ServeHTTP(w, r)
 		}

@@ -15,27 +15,27 @@ const secretHeader = "X-Demo-Balancer"
 // then do they trust X-Forwarded-For. The source address is no proof, because all clients on this
 // host have the same address as the balancer.
 type balancerSecret struct {
-	text             credential.Secret
-	direct, balanced httpmw.Key
+	text                  credential.Secret
+	directKey, proxiedKey httpmw.Key
 }
 
 func newBalancerSecret() *balancerSecret {
 	return &balancerSecret{
-		text:     credential.New(rand.Text()),
-		direct:   httpmw.ClientIP(),
-		balanced: httpmw.TrustHops(1),
+		text:       credential.New(rand.Text()),
+		directKey:  httpmw.ClientIP(),
+		proxiedKey: httpmw.TrustHops(1),
 	}
 }
 
-// sign adds the secret to a request's headers. The caller must have set X-Forwarded-For to the
+// addToHeader adds the secret to a request's headers. The caller must have set X-Forwarded-For to the
 // client's address.
-func (s *balancerSecret) sign(h http.Header) { h.Set(secretHeader, s.text.Reveal()) }
+func (s *balancerSecret) addToHeader(h http.Header) { h.Set(secretHeader, s.text.Reveal()) }
 
 // clientIP is an httpmw.KeyFunc that returns the client's address. It trusts X-Forwarded-For only
 // if the request carries the secret.
 func (s *balancerSecret) clientIP(r *http.Request) (string, error) {
 	if s.text.Matches(r.Header.Get(secretHeader)) {
-		return s.balanced.Key(r)
+		return s.proxiedKey.Key(r)
 	}
-	return s.direct.Key(r)
+	return s.directKey.Key(r)
 }

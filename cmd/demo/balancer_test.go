@@ -56,11 +56,11 @@ func TestBalancerWithEndedReplica(t *testing.T) {
 	if served := ask(12); served["0"] != 4 || served["1"] != 4 || served["2"] != 4 {
 		t.Errorf("12 requests were served by %v, want 4 each", served)
 	}
-	b.replicas.set([]string{replicas[0].Listener.Addr().String(), closedAddress, replicas[2].Listener.Addr().String()})
+	b.replicas.setAddresses([]string{replicas[0].Listener.Addr().String(), closedAddress, replicas[2].Listener.Addr().String()})
 	if served := ask(12); len(served) != 2 || served["1"] != 0 {
 		t.Errorf("without replica 1 the requests were served by %v", served)
 	}
-	b.replicas.set([]string{closedAddress, closedAddress, closedAddress})
+	b.replicas.setAddresses([]string{closedAddress, closedAddress, closedAddress})
 	a := c.get(b.url() + "/")
 	wantStatus(t, a, 502)
 	if a.servedBy() != "balancer" || a.header.Get("Content-Type") != "application/problem+json" {

@@ -41,12 +41,12 @@ func newRoundRobin(addresses []string) *roundRobin {
 			DisableCompression:    true, // leave Accept-Encoding as the client sent it
 		},
 	}
-	r.set(addresses)
+	r.setAddresses(addresses)
 	return r
 }
 
-// set replaces the addresses of the replicas that receive future requests.
-func (r *roundRobin) set(addresses []string) { r.addresses.Store(&addresses) }
+// setAddresses replaces the addresses of the replicas that receive future requests.
+func (r *roundRobin) setAddresses(addresses []string) { r.addresses.Store(&addresses) }
 
 // RoundTrip implements http.RoundTripper. If dialing fails, it tries the other replicas in turn. If
 // a connection breaks before the answer, the replica may have decided the request. Then RoundTrip

@@ -12,19 +12,19 @@ import (
 
 // mysqlEnvVar names the environment variable that can replace -mysql. It keeps the password out of
 // the command line, which all users of a host can read.
-const mysqlVariable = "DEMO_MYSQL"
+const mysqlEnvVar = "DEMO_MYSQL"
 
 func mysqlFlag(fs *flag.FlagSet) *string {
 	return fs.String("mysql", "", "`user:password@tcp(host:port)/database` of a MySQL or MariaDB database that lists the continents (default a built-in table); "+
-		"use the environment variable "+mysqlVariable+" to hide the password from ps")
+		"use the environment variable "+mysqlEnvVar+" to hide the password from ps")
 }
 
-// chooseMySQL returns the data source name from the -mysql flag, or else from the environment. It
+// resolveMySQLDSN returns the data source name from the -mysql flag, or else from the environment. It
 // checks the syntax, but doesn't connect.
-func chooseMySQL(value string, log *slog.Logger) (credential.Secret, error) {
+func resolveMySQLDSN(value string, log *slog.Logger) (credential.Secret, error) {
 	dsn, source := credential.New(value), "-mysql"
 	if dsn.IsZero() {
-		dsn, source = credential.New(os.Getenv(mysqlVariable)), mysqlVariable
+		dsn, source = credential.New(os.Getenv(mysqlEnvVar)), mysqlEnvVar
 	}
 	_, closeAtlas, err := openAtlas(dsn, log)
 	if err != nil {

@@ -38,7 +38,7 @@ func (c customers) handler(limiter bucket.Limiter) http.Handler {
 		}
 		return c.free
 	}
-	return httpmw.New(limiter, httpmw.KeyFunc(name)).RuleBy(plan).Wrap(http.HandlerFunc(resource))
+	return httpmw.New(limiter, httpmw.KeyFunc(name)).RuleBy(plan).Wrap(http.HandlerFunc(serveResource))
 }
 
 // seedUsage charges a few weeks' worth of requests, spread over the replicas, so that the admin

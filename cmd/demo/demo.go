@@ -30,14 +30,14 @@ type demoConfig struct {
 	listen         string
 	fallbackListen string            // address to use if listen is unavailable; "" if -listen was given
 	mysql          credential.Secret // database that lists the continents (a DSN), if any
-	distance       time.Duration     // the round trip between the zones
-	timeout        time.Duration     // cluster.Config.RequestTimeout
+	zoneRoundTrip  time.Duration     // the round trip between the zones
+	requestTimeout time.Duration     // cluster.Config.RequestTimeout
 	log            *slog.Logger
 }
 
 // defaultRequestTimeout is longer than package cluster's default, because all replicas compete for
 // one machine's CPUs. With a shorter timeout, a busy replica would be mistaken for a silent one.
-const defaultTimeout = 500 * time.Millisecond
+const defaultRequestTimeout = 500 * time.Millisecond
 
 // demo runs several replicas and a load balancer in one process.
 type demo struct {
@@ -69,7 +69,7 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &demo{config: c, secret: newBalancerSecret(), net: cutnet.New(c.distance), began: time.Now()}
+	d := &demo{config: c, secret: newBalancerSecret(), net: cutnet.New(c.zoneRoundTrip), began: time.Now()}
 	front := listeners[0].Addr().(*net.TCPAddr)
 	d.host = front.IP.String()
 	if !strings.HasSuffix(c.listen, ":0") {
@@ -88,7 +88,7 @@ func startDemo(ctx context.Context, c demoConfig) (*demo, error) {
 	page := http.NewServeMux()
 	page.Handle("/", http.StripPrefix(strings.TrimSuffix(dashboardPath, "/"), d.dashboard))
 	page.Handle(adminPath, d.adminPage())
-	d.balancer = newBalancer(listeners[0], newRoundRobin(nil), d.secret, d.settled, page, c.log)
+	d.balancer = newBalancer(listeners[0], newRoundRobin(nil), d.secret, d.hasConverged, page, c.log)
 	return d, nil
 }
 
@@ -104,14 +104,14 @@ func (d *demo) start(ctx context.Context, l net.Listener, number int) (*replica,
 			Zone:           zoneName(number),
 			Bind:           "127.0.0.1:0",
 			Seeds:          d.seeds(name),
-			RequestTimeout: d.config.timeout,
+			RequestTimeout: d.config.requestTimeout,
 			TopKeys:        5,
 			Log:            d.config.log.With("replica", number),
 			Network:        host,
 		},
-		client: httpmw.KeyFunc(d.secret.clientIP),
-		mysql:  d.config.mysql,
-		log:    d.config.log,
+		clientKey: httpmw.KeyFunc(d.secret.clientIP),
+		mysql:     d.config.mysql,
+		log:       d.config.log,
 	})
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (d *demo) updateBalancer() {
 			addresses = append(addresses, r.server.address())
 		}
 	}
-	d.balancer.replicas.set(addresses)
+	d.balancer.replicas.setAddresses(addresses)
 }
 
 func (d *demo) printStarted(io.Writer) {}

@@ -137,7 +137,7 @@ func (d *demo) Kill(names ...string) error {
 		r.cutOff()
 	}
 	for _, r := range removed {
-		d.background.Go(r.release)
+		d.background.Go(r.cleanUpAfterKill)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func testChangingReplicas(t *testing.T, d *demo) {
 	eventually(t, "the first side has three members", func() bool { return len(d.replicas[3].node.Status().Members) == 3 })
 	checkService("during the split")
 	d.Heal()
-	eventually(t, "the replicas are one cluster", d.settled)
+	eventually(t, "the replicas are one cluster", d.hasConverged)
 
 	if err := d.Kill("replica-2"); err != nil || d.numbers() != "1 3 4" {
 		t.Fatalf("Kill(replica-2) = %v with replicas %s, want nil with 1 3 4", err, d.numbers())
@@ -59,7 +59,7 @@ func testChangingReplicas(t *testing.T, d *demo) {
 		t.Fatalf("Start(replica-2) = %q, %v; want replica-2", name, err)
 	}
 	eventually(t, "replica-3 has left", func() bool { return d.numbers() == "1 2 4" })
-	eventually(t, "three replicas are one cluster", d.settled)
+	eventually(t, "three replicas are one cluster", d.hasConverged)
 	checkService("with three replicas again")
 
 	for _, name := range []string{"replica-1", "replica-2"} {

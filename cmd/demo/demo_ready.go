@@ -20,16 +20,16 @@ const (
 func (d *demo) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("the replicas have not found each other within %v; -v shows more", readyTimeout))
 	defer cancel()
-	if err := poll(ctx, d.settled); err != nil {
+	if err := pollUntil(ctx, d.hasConverged); err != nil {
 		return err
 	}
 	d.updateBalancer()
 	return nil
 }
 
-// settled reports whether all replicas are ready, agree on the assignment of partitions, and
+// hasConverged reports whether all replicas are ready, agree on the assignment of partitions, and
 // answer each other.
-func (d *demo) settled() bool {
+func (d *demo) hasConverged() bool {
 	replicas := d.liveReplicas()
 	for _, r := range replicas {
 		members := r.node.Status().Members

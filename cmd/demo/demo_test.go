@@ -226,7 +226,7 @@ func testInvalidRequests(t *testing.T, d *demo) {
 		{"POST", "/slow", "", nil, 405},
 		{"POST", "/try", strings.Repeat("x", maxFormSize+1), []string{"Content-Type: application/x-www-form-urlencoded"}, 400},
 		{"POST", "/try?limit=1/hour", "x", []string{"Content-Type: ;;;"}, 400},
-		{"POST", "/test", strings.Repeat("x", maxBody+1), nil, 413},
+		{"POST", "/test", strings.Repeat("x", maxBodySize+1), nil, 413},
 		{"GET", "/test", "", []string{"Upgrade: websocket", "Connection: upgrade"}, 200},
 		{"GET", "/test", "", []string{"X-Forwarded-For: \x80,,;"}, 200},
 	} {

@@ -46,7 +46,7 @@ func TestExhaustedKeysOutliveTheirZone(t *testing.T) {
 	if got := d.numbers(); got != "2" {
 		t.Fatalf("replicas %s are left, want 2", got)
 	}
-	eventually(t, "replica-2 has taken over", d.settled)
+	eventually(t, "replica-2 has taken over", d.hasConverged)
 	if n := admitted(); n != 0 {
 		t.Errorf("%d of %d exhausted keys were admitted after their zone was killed", n, keys)
 	}

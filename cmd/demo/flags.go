@@ -43,10 +43,10 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
 	fs.IntVar(&c.replicas, "replicas", 3, "number of replicas, 1 to "+strconv.Itoa(maxReplicas))
 	fs.StringVar(&c.listen, "listen", "127.0.0.1:8080", "`host:port` of the load balancer; the replicas use the next ports, or any free ports if the port is 0 or the default is in use")
-	fs.DurationVar(&c.distance, "distance", 0, "round trip between the two zones, such as 100ms for two regions; at most "+maxDistance.String())
+	fs.DurationVar(&c.zoneRoundTrip, "distance", 0, "round trip between the two zones, such as 100ms for two regions; at most "+maxDistance.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
-	if err := parse(fs, args, stdout, demoUsage); err != nil {
+	if err := parseFlags(fs, args, stdout, demoUsage); err != nil {
 		return c, err
 	}
 	c.log = newLog(stderr, *verbose)
@@ -59,10 +59,10 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 	if c.replicas < 1 || c.replicas > maxReplicas {
 		return c, usagef("-replicas %d is not between 1 and %d", c.replicas, maxReplicas)
 	}
-	if c.distance < 0 || c.distance > maxDistance {
-		return c, usagef("-distance %v is not between 0s and %v", c.distance, maxDistance)
+	if c.zoneRoundTrip < 0 || c.zoneRoundTrip > maxDistance {
+		return c, usagef("-distance %v is not between 0s and %v", c.zoneRoundTrip, maxDistance)
 	}
-	c.timeout = defaultTimeout + 3*c.distance
+	c.requestTimeout = defaultRequestTimeout + 3*c.zoneRoundTrip
 	port, err := parsePort(c.listen)
 	if err != nil {
 		return c, usagef("-listen: %w", err)
@@ -70,7 +70,7 @@ func parseDemo(args []string, stdout, stderr io.Writer) (demoConfig, error) {
 	if port != 0 && port+c.replicas > maxPort {
 		return c, usagef("-listen %s: there are not enough ports for %d replicas after this port", c.listen, c.replicas)
 	}
-	c.mysql, err = chooseMySQL(*mysql, c.log)
+	c.mysql, err = resolveMySQLDSN(*mysql, c.log)
 	return c, err
 }
 
@@ -81,7 +81,7 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	}
 	c := replicaConfig{Cluster: env}
 	fs := flag.NewFlagSet("demo replica", flag.ContinueOnError)
-	fs.StringVar(&c.http, "http", "127.0.0.1:8081", "`host:port` for clients")
+	fs.StringVar(&c.httpAddress, "http", "127.0.0.1:8081", "`host:port` for clients")
 	fs.StringVar(&c.Cluster.Bind, "bind", cmp.Or(env.Bind, "127.0.0.1:7946"), "`host:port` for other replicas, TCP and UDP; \"\" starts a standalone replica")
 	seeds := fs.String("seeds", strings.Join(env.Seeds, ","), "`host:port,...`: addresses of some replicas")
 	fs.StringVar(&c.Cluster.Name, "name", env.Name, "stable `name` of this replica (default the advertised address)")
@@ -95,7 +95,7 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	fs.DurationVar(&c.linger, "linger", 500*time.Millisecond, "how long to keep serving after SIGTERM while reporting not ready, so that a load balancer notices; at most "+maxLinger.String())
 	mysql := mysqlFlag(fs)
 	verbose := verboseFlag(fs)
-	if err := parse(fs, args, stdout, replicaUsage); err != nil {
+	if err := parseFlags(fs, args, stdout, replicaUsage); err != nil {
 		return c, err
 	}
 	c.log = newLog(stderr, *verbose)
@@ -117,25 +117,25 @@ func parseReplica(args []string, stdout, stderr io.Writer) (replicaConfig, error
 	if err != nil {
 		return c, usagef("-trusted-proxies: %w", err)
 	}
-	c.client = httpmw.ClientIP(proxies...)
-	if _, err := parsePort(c.http); err != nil {
+	c.clientKey = httpmw.ClientIP(proxies...)
+	if _, err := parsePort(c.httpAddress); err != nil {
 		return c, usagef("-http: %w", err)
 	}
 	if c.linger < 0 || c.linger > maxLinger {
 		return c, usagef("-linger %v is not between 0s and %v", c.linger, maxLinger)
 	}
-	if c.mysql, err = chooseMySQL(*mysql, c.log); err != nil {
+	if c.mysql, err = resolveMySQLDSN(*mysql, c.log); err != nil {
 		return c, err
 	}
-	return c, checkCluster(c.Cluster)
+	return c, checkClusterConfig(c.Cluster)
 }
 
 func verboseFlag(fs *flag.FlagSet) *bool {
 	return fs.Bool("v", false, "write a log to standard error")
 }
 
-// parse parses a command line. It prints help to stdout, and returns errors without printing them.
-func parse(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) error {
+// parseFlags parses a command line. It prints help to stdout, and returns errors without printing them.
+func parseFlags(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) error {
 	fs.SetOutput(io.Discard)
 	fs.Usage = func() {}
 	switch err := fs.Parse(args); {

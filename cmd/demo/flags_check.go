@@ -69,9 +69,9 @@ func parsePrefixes(texts []string) ([]netip.Prefix, error) {
 	return prefixes, nil
 }
 
-// checkCluster validates c without opening sockets or reading snapshots. That separates invalid
+// checkClusterConfig validates c without opening sockets or reading snapshots. That separates invalid
 // flags, which are usageErrors, from later failures such as a port in use.
-func checkCluster(c cluster.Config) error {
+func checkClusterConfig(c cluster.Config) error {
 	c.Network, c.Snapshots = noNetwork{}, nil
 	node, err := cluster.Start(context.Background(), c)
 	if err == nil { // a standalone replica

@@ -42,7 +42,7 @@ func parseLoad(args []string, stdout io.Writer) (c load.Config, err error) {
 	fs.StringVar(&c.LimitText, "limit", "", "the `limit` of each key, as in 20/second burst 40 (default the RateLimit-Policy of the answers, or 10/second without -route)")
 	fs.BoolVar(&c.JSON, "json", false, "write the summary as JSON")
 	fs.BoolVar(&c.AnyHost, "any-host", false, "allow requests to other hosts")
-	if err := parse(fs, args, stdout, loadUsage); err != nil {
+	if err := parseFlags(fs, args, stdout, loadUsage); err != nil {
 		return c, err
 	}
 	if err := c.Check(func(field string) string { return "-" + field }); err != nil {

@@ -31,7 +31,7 @@ func newDemo(t *testing.T) *demo {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	d, err := startDemo(ctx, demoConfig{replicas: 3, listen: "127.0.0.1:0", timeout: longTimeout, log: slog.New(slog.DiscardHandler)})
+	d, err := startDemo(ctx, demoConfig{replicas: 3, listen: "127.0.0.1:0", requestTimeout: longTimeout, log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	if poll(ctx, done) != nil {
+	if pollUntil(ctx, done) != nil {
 		t.Fatalf("after %v this is still not true: %s", waitTimeout, what)
 	}
 }

@@ -147,8 +147,8 @@ func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 }
 
-// poll calls done every few milliseconds until it returns true or ctx ends.
-func poll(ctx context.Context, done func() bool) error {
+// pollUntil calls done every few milliseconds until it returns true or ctx ends.
+func pollUntil(ctx context.Context, done func() bool) error {
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	for !done() {

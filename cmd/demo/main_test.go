@@ -55,7 +55,7 @@ func (p *process) waitFor(pattern string) (match []string) {
 	re := regexp.MustCompile(pattern)
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	err := poll(ctx, func() bool { match = re.FindStringSubmatch(p.stdout.String()); return match != nil })
+	err := pollUntil(ctx, func() bool { match = re.FindStringSubmatch(p.stdout.String()); return match != nil })
 	if err != nil {
 		p.t.Fatalf("no %s in %q; %q", pattern, p.stdout.String(), p.stderr.String())
 	}
@@ -247,7 +247,7 @@ func TestErrors(t *testing.T) {
 
 // The environment variable hides the password from other users of the host.
 func TestMySQLVariable(t *testing.T) {
-	t.Setenv(mysqlVariable, "nonsense")
+	t.Setenv(mysqlEnvVar, "nonsense")
 	for _, args := range []string{"", "replica"} {
 		var stdout, stderr output
 		code := run(t.Context(), strings.Fields(args), &stdout, &stderr)
@@ -256,7 +256,7 @@ func TestMySQLVariable(t *testing.T) {
 		}
 	}
 	const fromFlag, fromVariable = "a:b@tcp(127.0.0.1:1)/flag", "a:b@tcp(127.0.0.1:1)/environment"
-	t.Setenv(mysqlVariable, fromVariable)
+	t.Setenv(mysqlEnvVar, fromVariable)
 	for args, want := range map[string]string{"": fromVariable, "-mysql " + fromFlag: fromFlag} {
 		var stdout, stderr output
 		demo, err1 := parseDemo(strings.Fields(args), &stdout, &stderr)
@@ -267,7 +267,7 @@ func TestMySQLVariable(t *testing.T) {
 	}
 	var help output
 	run(t.Context(), []string{"-h"}, &help, &help)
-	if strings.Contains(help.String(), fromVariable) || !strings.Contains(help.String(), mysqlVariable) {
+	if strings.Contains(help.String(), fromVariable) || !strings.Contains(help.String(), mysqlEnvVar) {
 		t.Errorf("help = %s, want the variable's name but not its value", help.String())
 	}
 }
@@ -298,7 +298,7 @@ func TestInterruptedStart(t *testing.T) {
 func TestDemoPrintsNoSecret(t *testing.T) {
 	const secret = "5f0c1e9ab7d24386c0a9e4f17b3d8265"
 	t.Setenv("SHOAL_SECRET", secret)
-	t.Setenv(mysqlVariable, "user:"+secret+"@tcp(127.0.0.1:3306)/world")
+	t.Setenv(mysqlEnvVar, "user:"+secret+"@tcp(127.0.0.1:3306)/world")
 	var help strings.Builder
 	_, _ = parseReplica([]string{"-h"}, &help, &help)
 	replica, replicaErr := parseReplica(nil, &help, &help)

@@ -20,13 +20,13 @@ import (
 
 // replicaConfig holds the flags of "demo replica".
 type replicaConfig struct {
-	http string // host:port for clients
+	httpAddress string // host:port for clients
 	// Cluster is exported so that fmt can call its methods, which redact the secret.
-	Cluster cluster.Config
-	client  httpmw.Key        // identifies the client of a request
-	linger  time.Duration     // how long to serve after the replica is no longer ready
-	mysql   credential.Secret // database that lists the continents (a DSN), if any
-	log     *slog.Logger
+	Cluster   cluster.Config
+	clientKey httpmw.Key        // identifies the client of a request
+	linger    time.Duration     // how long to serve after the replica is no longer ready
+	mysql     credential.Secret // database that lists the continents (a DSN), if any
+	log       *slog.Logger
 }
 
 // replica is one replica of the service: a node of the cluster, and a server for clients.
@@ -48,7 +48,7 @@ type replica struct {
 
 // startReplica starts a replica. The replica looks for others in the background.
 func startReplica(ctx context.Context, c replicaConfig) (*replica, error) {
-	l, err := listen("-http", "the replica", c.http)
+	l, err := listen("-http", "the replica", c.httpAddress)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func startReplicaOn(ctx context.Context, l net.Listener, c replicaConfig) (*repl
 		return nil, errors.Join(err, node.Close(), closeAtlas())
 	}
 	r := &replica{node: node, admin: page, linger: c.linger, log: c.log, closeAtlas: closeAtlas}
-	routes := newRoutes(node, c.client, r.ready, continents, c.log)
+	routes := newRoutes(node, c.clientKey, r.ready, continents, c.log)
 	r.server = serve(l, freezable(clock.From(ctx), routes), c.log)
 	return r, nil
 }
@@ -124,7 +124,7 @@ func (r *replica) cutOff() {
 }
 
 // cleanUpAfterKill closes a killed replica's client connections, and stops its goroutines.
-func (r *replica) release() {
+func (r *replica) cleanUpAfterKill() {
 	_ = r.server.http.Close()
 	<-r.server.ended
 	_ = r.closeAtlas()

@@ -20,11 +20,11 @@ import (
 func TestLinger(t *testing.T) {
 	t.Parallel()
 	r, err := startReplica(t.Context(), replicaConfig{
-		http:    "127.0.0.1:0",
-		Cluster: cluster.Config{Name: "standalone"},
-		client:  httpmw.ClientIP(),
-		linger:  maxLinger,
-		log:     slog.New(slog.DiscardHandler),
+		httpAddress: "127.0.0.1:0",
+		Cluster:     cluster.Config{Name: "standalone"},
+		clientKey:   httpmw.ClientIP(),
+		linger:      maxLinger,
+		log:         slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

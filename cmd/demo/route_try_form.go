@@ -36,7 +36,7 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	if err := r.ParseForm(); err != nil {
 		return tryForm{}, fmt.Errorf("the query or the form can't be read: %w", err)
 	}
-	if f.rule, err = tryRule(r.Form.Get("limit")); err != nil {
+	if f.rule, err = parseTryRule(r.Form.Get("limit")); err != nil {
 		return tryForm{}, fmt.Errorf("limit: %s", oneLine(err))
 	}
 	if f.key = r.Form.Get("key"); f.key == "" {
@@ -56,9 +56,9 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	return f, err
 }
 
-// tryRule parses text into a rule that is named after its limits, so that different limits for one
+// parseTryRule parses text into a rule that is named after its limits, so that different limits for one
 // key use different buckets.
-func tryRule(text string) (*bucket.Rule, error) {
+func parseTryRule(text string) (*bucket.Rule, error) {
 	const prefix = "/try"
 	r, err := bucket.ParseRule(prefix, text)
 	if err != nil {

@@ -163,7 +163,7 @@ func TestTryParameters(t *testing.T) {
 // Different limits have different rule names, even if the text of the limits is long.
 func TestTryRule(t *testing.T) {
 	t.Parallel()
-	r, err := tryRule(" 10/60 seconds ,5 PER hour")
+	r, err := parseTryRule(" 10/60 seconds ,5 PER hour")
 	if err != nil || r.Name() != "/try 10 per 1 minute; 5 per 1 hour" {
 		t.Errorf("tryRule() = %v, %v; want the name /try 10 per 1 minute; 5 per 1 hour", r, err)
 	}
@@ -171,8 +171,8 @@ func TestTryRule(t *testing.T) {
 	for i := range 7 {
 		fmt.Fprintf(&long, "1000000000000000000/%d hour;", 1000+i)
 	}
-	one, err1 := tryRule(long.String() + "1/hour")
-	two, err2 := tryRule(long.String() + "2/hour")
+	one, err1 := parseTryRule(long.String() + "1/hour")
+	two, err2 := parseTryRule(long.String() + "2/hour")
 	if err1 != nil || err2 != nil || one.Name() == two.Name() {
 		t.Errorf("tryRule(two long texts) = %v, %v and %v, %v; want different names", one, err1, two, err2)
 	}

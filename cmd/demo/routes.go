@@ -24,9 +24,9 @@ func newRoutes(node *cluster.Node, client httpmw.Key, ready func() bool, contine
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", index)
 	mux.HandleFunc("GET /test", hello)
-	mux.Handle("GET /resource/test", test.Wrap(http.HandlerFunc(resource)))
-	mux.Handle("POST /resource/test", test.Wrap(http.HandlerFunc(resource)))
-	mux.Handle("GET /resource/other", limits.Rule("/resource/other", "1/second").Wrap(http.HandlerFunc(resource)))
+	mux.Handle("GET /resource/test", test.Wrap(http.HandlerFunc(serveResource)))
+	mux.Handle("POST /resource/test", test.Wrap(http.HandlerFunc(serveResource)))
+	mux.Handle("GET /resource/other", limits.Rule("/resource/other", "1/second").Wrap(http.HandlerFunc(serveResource)))
 	mux.Handle("GET /slow", slowHandler(limits.Rule("/slow", "2 concurrent", userKey(client))))
 	mux.Handle("GET /quota", newCustomers().handler(node))
 	mux.Handle("GET /try", tryHandler{node})
@@ -104,7 +104,7 @@ func hello(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, "Hello, World!")
 }
 
-func resource(w http.ResponseWriter, r *http.Request) {
+func serveResource(w http.ResponseWriter, r *http.Request) {
 	method := r.Method
 	if method == http.MethodHead { // http.ServeMux routes HEAD to the GET handler
 		method = http.MethodGet

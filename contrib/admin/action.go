@@ -81,7 +81,7 @@ func (a *admin) actionHandler(act action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		name, operator := strings.TrimPrefix(r.URL.Path, "/"), cmp.Or(a.options.Operator(r), "an unknown operator")
 		isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
-		p, err := prepare(act, r, operator)
+		p, err := prepareAction(act, r, operator)
 		form := r.PostForm
 		mustAsk := isBrowser && p.Question != "" && !form.Has("confirmed")
 		if mustAsk {
@@ -125,7 +125,7 @@ func (a *admin) confirmOnce(ctx context.Context, id string) error {
 	return nil
 }
 
-func prepare(act action, r *http.Request, operator string) (proposal, error) {
+func prepareAction(act action, r *http.Request, operator string) (proposal, error) {
 	if err := parseForm(r); err != nil {
 		return proposal{}, err
 	}

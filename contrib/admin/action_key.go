@@ -44,7 +44,7 @@ func (a *admin) targetWithUsage(ctx context.Context, form url.Values) (target, b
 // planTargetWithUsage returns the bucket that an action changes, and its usage. It fails if the
 // form matches several plans, because a reset or refund needs the limits of the customer's own
 // plan.
-func (a *admin) planWithUsage(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
+func (a *admin) planTargetWithUsage(ctx context.Context, form url.Values) (target, bucket.Usage, error) {
 	targets, _ := a.targets(ctx, form) // targetWithUsage reports the error
 	var plans []string
 	for _, t := range targets {
@@ -60,17 +60,17 @@ func (a *admin) planWithUsage(ctx context.Context, form url.Values) (target, buc
 }
 
 func (a *admin) reset(ctx context.Context, form url.Values, _ string) (proposal, error) {
-	t, before, err := a.planWithUsage(ctx, form)
+	t, before, err := a.planTargetWithUsage(ctx, form)
 	if err != nil {
 		return proposal{}, err
 	}
 	effects := usageEffects(slices.Concat(before.Limits, before.Penalties), func(l bucket.LimitUsage) int64 { return l.Used })
-	return proposal{Question: fmt.Sprintf("Reset %v?", t), Effects: effects, record: a.recordOf(t, ""), run: func() (result, error) {
+	return proposal{Question: fmt.Sprintf("Reset %v?", t), Effects: effects, record: a.auditRecordOf(t, ""), run: func() (result, error) {
 		if err := a.node.Reset(ctx, t.Rule, t.Key); err != nil {
 			return result{}, err
 		}
 		done := a.ownerSuccessResult(t.Rule.Name()+": the key has all its tokens again", effects)
-		if len(a.blocksOf(t)) > 0 {
+		if len(a.blockingOverrides(t)) > 0 {
 			done = done.withCaveat("an override still blocks it.")
 		}
 		return done, nil
@@ -83,7 +83,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 	if err != nil || tokens <= 0 {
 		return proposal{}, fmt.Errorf("tokens: %q is not a whole number above 0", form.Get("tokens"))
 	}
-	t, before, err := a.planWithUsage(ctx, form)
+	t, before, err := a.planTargetWithUsage(ctx, form)
 	if err != nil {
 		return proposal{}, err
 	}
@@ -93,7 +93,7 @@ func (a *admin) giveBack(ctx context.Context, form url.Values, _ string) (propos
 	return proposal{
 		Question: fmt.Sprintf("Give %s back to %v?", pluralize(tokens, "token"), t),
 		Effects:  usageEffects(before.Limits, func(l bucket.LimitUsage) int64 { return min(l.Used, tokens) }),
-		record:   a.recordOf(t, fmt.Sprint(tokens, " tokens back")),
+		record:   a.auditRecordOf(t, fmt.Sprint(tokens, " tokens back")),
 		run: func() (result, error) {
 			if _, err := a.node.Adjust(ctx, t.Rule, t.Key, -tokens); err != nil {
 				return result{}, err
@@ -116,7 +116,7 @@ func (a *admin) unblock(ctx context.Context, form url.Values, operator string) (
 	if ignoreNotRateLimit(err) != nil {
 		return proposal{}, err
 	}
-	p, blocks := proposal{Question: fmt.Sprintf("Unblock %v?", t), record: a.recordOf(t, "")}, a.blocksOf(t)
+	p, blocks := proposal{Question: fmt.Sprintf("Unblock %v?", t), record: a.auditRecordOf(t, "")}, a.blockingOverrides(t)
 	for _, o := range blocks {
 		p.Effects, p.record.endedNote = append(p.Effects, "This ends: "+overrideSummary(o)+"."), o.Note
 	}
@@ -147,12 +147,12 @@ func ignoreNotRateLimit(err error) error {
 	return err
 }
 
-// blocksOf returns the overrides that block a key.
-func (a *admin) blocksOf(t target) []cluster.OverrideInfo {
+// blockingOverrides returns the overrides that block a key.
+func (a *admin) blockingOverrides(t target) []cluster.OverrideInfo {
 	return slices.DeleteFunc(a.overridesOf(t.Rule, a.digest(t.Bucket)), func(o cluster.OverrideInfo) bool { return !o.Block })
 }
 
-func (a *admin) recordOf(t target, change string) auditRecord {
+func (a *admin) auditRecordOf(t target, change string) auditRecord {
 	return auditRecord{rule: t.Rule.FullName(), digest: a.digest(t.Bucket), change: change}
 }
 

@@ -31,14 +31,14 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 	if err != nil {
 		return proposal{}, err
 	}
-	change, err := limitsOf(form)
+	change, err := parseLimitChange(form)
 	if err != nil {
 		return proposal{}, err
 	}
 	if unfit, err := incompatibleRules(s.rules, change); len(unfit) == len(s.rules) {
 		return proposal{}, fmt.Errorf("limit: %w", err)
 	}
-	return a.propose(ctx, form, "Change the limits of "+s.description, s, cluster.OverrideInfo{Change: change.String(), By: operator})
+	return a.proposeOverride(ctx, form, "Change the limits of "+s.description, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
 // setMode changes the mode of a rule or of one key, or of all rules if the form's rule field is "".
@@ -60,7 +60,7 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 	if s.name == "" {
 		question = fmt.Sprintf("Use the kill switch in mode %v and let ALL clients in, even blocked ones,", change.Mode)
 	}
-	return a.propose(ctx, form, question, s, cluster.OverrideInfo{Change: change.String(), By: operator})
+	return a.proposeOverride(ctx, form, question, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
 // block denies a key under all plans of a rule.
@@ -73,19 +73,19 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 	if err != nil {
 		return proposal{}, err
 	}
-	return a.propose(ctx, form, "Block "+s.description, s, cluster.OverrideInfo{Block: true, By: operator})
+	return a.proposeOverride(ctx, form, "Block "+s.description, s, cluster.OverrideInfo{Block: true, By: operator})
 }
 
-// propose fills in o from the form and the scope, and returns a proposal to create that override.
+// proposeOverride fills in o from the form and the scope, and returns a proposal to create that override.
 // question is the start of the confirmation prompt, to which propose appends " until <date>?".
-func (a *admin) propose(ctx context.Context, form url.Values, question string, s scope, o cluster.OverrideInfo) (p proposal, err error) {
+func (a *admin) proposeOverride(ctx context.Context, form url.Values, question string, s scope, o cluster.OverrideInfo) (p proposal, err error) {
 	o.Rule, o.Digest, o.Note = s.name, s.digest, noteOf(form)
 	if o.Until, err = parseUntil(form.Get("until"), time.Now()); err != nil {
 		return p, err
 	}
-	before := a.inForce(s)
+	before := a.rulesInForce(s)
 	p.Question = fmt.Sprintf("%s until %s?", question, formatDate(o.Until))
-	p.Effects = s.effects(changeOf(o), before, a.predict(s, o))
+	p.Effects = s.describeEffects(changeOf(o), before, a.predictRules(s, o))
 	for _, earlier := range a.node.Overrides() {
 		if replaces(o, earlier) {
 			p.Effects = append(p.Effects, "This ends: "+overrideSummary(earlier)+".")
@@ -113,10 +113,10 @@ func (a *admin) propose(ctx context.Context, form url.Values, question string, s
 		if err != nil {
 			return result{}, err
 		}
-		after := a.inForce(s)
+		after := a.rulesInForce(s)
 		done := a.successResult(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), formatOverride(o), formatDate(o.Until)), created.Replicas)
-		done.ID, done.Effects = created.ID, s.effects(changeOf(o), before, after)
-		for _, replaced := range a.endedAmong(earlier) {
+		done.ID, done.Effects = created.ID, s.describeEffects(changeOf(o), before, after)
+		for _, replaced := range a.overridesEndedSince(earlier) {
 			done.Effects = append(done.Effects, "This has ended: "+overrideSummary(replaced)+".")
 		}
 		if o.Rule == "" {
@@ -144,20 +144,20 @@ func (a *admin) endOverride(ctx context.Context, form url.Values, operator strin
 		Effects:  []string{overrideSummary(o) + "."},
 		record:   auditRecord{rule: o.Rule, digest: o.Digest, change: o.Change, endedNote: o.Note},
 		run: func() (result, error) {
-			before := a.inForce(s)
+			before := a.rulesInForce(s)
 			ended, err := a.node.EndOverride(ctx, o.ID, operator)
 			if err != nil {
 				return result{}, err
 			}
 			done := a.successResult("The override has ended", ended.Replicas)
-			done.ID, done.Effects = o.ID, s.effects(bucket.Change{}, before, a.inForce(s))
+			done.ID, done.Effects = o.ID, s.describeEffects(bucket.Change{}, before, a.rulesInForce(s))
 			return done, nil
 		},
 	}, nil
 }
 
-// endedAmong returns the overrides that were in force in the earlier list and have ended since.
-func (a *admin) endedAmong(earlier []cluster.OverrideInfo) []cluster.OverrideInfo {
+// overridesEndedSince returns the overrides that were in force in the earlier list and have ended since.
+func (a *admin) overridesEndedSince(earlier []cluster.OverrideInfo) []cluster.OverrideInfo {
 	wasInForce := map[string]bool{}
 	for _, o := range earlier {
 		wasInForce[o.ID] = o.Ended.IsZero()
@@ -165,9 +165,9 @@ func (a *admin) endedAmong(earlier []cluster.OverrideInfo) []cluster.OverrideInf
 	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.OverrideInfo) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
 }
 
-// limitsOf parses the new limits in a form. They come from the limit field, or from the page's
+// parseLimitChange parses the new limits in a form. They come from the limit field, or from the page's
 // count and burst fields.
-func limitsOf(form url.Values) (change bucket.Change, err error) {
+func parseLimitChange(form url.Values) (change bucket.Change, err error) {
 	if text := form.Get("limit"); text != "" {
 		if change, err = bucket.ParseChange(text); err != nil {
 			return change, fmt.Errorf("limit: %w", err)

@@ -112,7 +112,7 @@ type admin struct {
 // New returns the handler. Mount it with http.StripPrefix at a path that ends in a slash. The error
 // lists all missing or invalid options.
 func New(node *cluster.Node, o Options) (http.Handler, error) {
-	if err := check(node, o); err != nil {
+	if err := checkOptions(node, o); err != nil {
 		return nil, err
 	}
 	if o.Authorize == nil {
@@ -141,7 +141,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	mux.HandleFunc("GET /partitions", a.jsonHandler(func() any { return a.node.Status().Partitions() }))
 	mux.HandleFunc("GET /rules", a.jsonHandler(func() any { return a.rules() }))
 	mux.HandleFunc("GET /top", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, a.top(r.Context(), math.MaxInt))
+		writeJSON(w, http.StatusOK, a.fetchTopKeys(r.Context(), math.MaxInt))
 	})
 	mux.HandleFunc("GET /overrides", a.jsonHandler(func() any { return a.overrides() }))
 	mux.HandleFunc("POST /give", a.actionHandler(a.giveBack))
@@ -155,7 +155,7 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	return a.authorize(http.NewCrossOriginProtection().Handler(mux)), nil
 }
 
-func check(node *cluster.Node, o Options) error {
+func checkOptions(node *cluster.Node, o Options) error {
 	var errs []error
 	if node == nil {
 		errs = append(errs, errors.New("admin: node is nil; use the result of cluster.Start"))

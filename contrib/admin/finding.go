@@ -62,7 +62,7 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 		return nil, err
 	}
 	for _, t := range targets {
-		f, err := a.inspect(ctx, t, tokens)
+		f, err := a.inspectBucket(ctx, t, tokens)
 		switch {
 		case err != nil && len(targets) == 1:
 			return nil, err
@@ -84,7 +84,7 @@ func (a *admin) lookUp(ctx context.Context, form url.Values, tokens int64) (foun
 // lookUpAgain repeats the page's last lookup, to show the effect of an action. It ignores errors,
 // which would hide the action's result.
 func (a *admin) lookUpAgain(ctx context.Context, form url.Values) (found []finding) {
-	if customer := customerOf(form); len(customer) > 0 {
+	if customer := customerFields(form); len(customer) > 0 {
 		form = customer
 	}
 	if hasKeyField(form) {
@@ -108,10 +108,10 @@ func markPlans(found []finding) {
 	}
 }
 
-// inspect returns the state of a bucket, and the decision that a request for the given number of
+// inspectBucket returns the state of a bucket, and the decision that a request for the given number of
 // tokens would get.
-func (a *admin) inspect(ctx context.Context, t target, tokens int64) (finding, error) {
-	f := finding{Rule: t.Rule.FullName(), Text: t.Rule.Text(), Key: t.Key, ForEverybody: t.forEverybody, name: t.Rule.Name()}
+func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (finding, error) {
+	f := finding{Rule: t.Rule.FullName(), Text: t.Rule.Text(), Key: t.Key, ForEverybody: t.isSharedByAll, name: t.Rule.Name()}
 	for _, o := range a.overridesOf(t.Rule, a.digest(t.Bucket)) {
 		f.Overrides = append(f.Overrides, override{o, overrideWarning(o, []*bucket.Rule{t.Rule})})
 	}

@@ -40,7 +40,7 @@ type health struct {
 }
 
 func healthOf(s *status, hasKillSwitch bool) health {
-	failing := failures(s)
+	failing := fatalProblems(s)
 	h := health{
 		Size: formatClusterSize(s.Members), Notices: notices(s), Past: incidentSummary(s),
 		Problems: slices.Concat(failing, decisionProblems(s), memberProblems(s), dataProblems(s)),
@@ -81,8 +81,8 @@ func formatClusterSize(members []cluster.Member) string {
 	return pluralize(len(members), "member") + " in " + pluralize(len(zones), "zone")
 }
 
-// failures returns the reasons why this replica can't share its limits with a cluster.
-func failures(s *status) (problems []string) {
+// fatalProblems returns the reasons why this replica can't share its limits with a cluster.
+func fatalProblems(s *status) (problems []string) {
 	if s.JoinProblem != "" {
 		problems = append(problems, "This replica has not found its cluster: "+s.JoinProblem+".")
 	}

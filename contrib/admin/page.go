@@ -33,7 +33,7 @@ func parsePage() (*template.Template, error) {
 		"spared":   func() string { return killSwitchCaveat },
 		"what":     formatOverride,
 		"percent":  percentUsed,
-		"tone":     usageClass,
+		"tone":     usageCSSClass,
 		"syntax":   func(l bucket.Limit) string { return bucket.Change{Limits: []bucket.Limit{l}}.String() },
 		"modes":    func() []bucket.Mode { return []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} },
 		"firstDay": func() string { return time.Now().UTC().Format(time.DateOnly) },
@@ -88,8 +88,8 @@ func (v actionView) IsOpen(i int) bool {
 	return f.Standing.mayExplainDenial() || i == 0 && f.Exists || f.Rule == v.Form.Get("rule")
 }
 
-// customerOf returns the fields of a form that describe a customer.
-func customerOf(form url.Values) url.Values {
+// customerFields returns the fields of a form that describe a customer.
+func customerFields(form url.Values) url.Values {
 	customer := url.Values{}
 	for name, values := range form {
 		if strings.HasPrefix(name, fieldPrefix) && values[0] != "" {
@@ -102,10 +102,10 @@ func customerOf(form url.Values) url.Values {
 // addLists adds the lookup fields, rules, top keys and overrides to data. A confirmation page
 // doesn't need them.
 func (a *admin) addLists(ctx context.Context, data *pageData) {
-	data.Fields, data.HasFind, data.Customer = a.fields(), a.options.Find != nil, customerOf(data.Form)
+	data.Fields, data.HasFind, data.Customer = a.lookupFields(), a.options.Find != nil, customerFields(data.Form)
 	hasRuleBy := slices.ContainsFunc(a.routes(), func(e route) bool { return e.Rule == nil })
 	data.NeedsHook = hasRuleBy && !data.HasFind && len(a.options.Rules()) == 0
-	data.Rules, data.Top = a.rules(), a.top(ctx, topKeysOnPage)
+	data.Rules, data.Top = a.rules(), a.fetchTopKeys(ctx, topKeysOnPage)
 	for _, o := range a.overrides() {
 		if !o.Ended.IsZero() {
 			data.Ended = append(data.Ended, o)

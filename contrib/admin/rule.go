@@ -53,7 +53,7 @@ func (a *admin) rules() []rule {
 // allRules returns the known rules, without duplicates.
 func (a *admin) allRules() (rules []*bucket.Rule) {
 	seen := map[string]bool{}
-	for _, e := range a.ruleSources() {
+	for _, e := range a.rulesWithKeySources() {
 		if id := e.Rule.String(); !seen[id] {
 			seen[id] = true
 			rules = append(rules, e.Rule)

@@ -64,17 +64,17 @@ func (a *admin) unusedKeyWarning(ctx context.Context, s scope) string {
 	return "this key has no usage, so check it for a typo."
 }
 
-// inForce returns the scope's rules with the current overrides and exceptions applied.
-func (a *admin) inForce(s scope) (rules []*bucket.Rule) {
+// rulesInForce returns the scope's rules with the current overrides and exceptions applied.
+func (a *admin) rulesInForce(s scope) (rules []*bucket.Rule) {
 	for _, rule := range s.rules {
 		rules = append(rules, a.node.InForce(rule, s.key))
 	}
 	return rules
 }
 
-// predict returns the scope's rules as they would be after adding override o.
-func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
-	rules, all := a.inForce(s), a.node.Overrides()
+// predictRules returns the scope's rules as they would be after adding override o.
+func (a *admin) predictRules(s scope, o cluster.OverrideInfo) []*bucket.Rule {
+	rules, all := a.rulesInForce(s), a.node.Overrides()
 	for i, rule := range rules {
 		if !appliesTo(o.Rule, rule) {
 			continue
@@ -89,8 +89,8 @@ func (a *admin) predict(s scope, o cluster.OverrideInfo) []*bucket.Rule {
 	return rules
 }
 
-// effects describes how each of the scope's rules differs after a change, or why it doesn't.
-func (s scope) effects(change bucket.Change, before, after []*bucket.Rule) (effects []string) {
+// describeEffects describes how each of the scope's rules differs after a change, or why it doesn't.
+func (s scope) describeEffects(change bucket.Change, before, after []*bucket.Rule) (effects []string) {
 	for i, rule := range s.rules {
 		text := describeDiff(before[i], after[i])
 		wanted, err := before[i].Apply(change)

@@ -40,11 +40,11 @@ func plainKeySource() catalog.Source {
 }
 
 // rulesWithKeySources returns each known rule once for every key function that it may be used with.
-func (a *admin) ruleSources() (all []route) {
-	chosen := []catalog.Source{plainKeySource()} // key functions for rules only in Options.Rules
+func (a *admin) rulesWithKeySources() (all []route) {
+	fallbackSources := []catalog.Source{plainKeySource()} // key functions for rules only in Options.Rules
 	for _, e := range a.routes() {
 		if e.Rule == nil {
-			chosen = append(chosen, e.Source)
+			fallbackSources = append(fallbackSources, e.Source)
 		} else {
 			all = append(all, e)
 		}
@@ -61,7 +61,7 @@ func (a *admin) ruleSources() (all []route) {
 			}
 		}
 		if len(sources) == 0 {
-			sources = chosen
+			sources = fallbackSources
 		}
 		for _, source := range sources {
 			all = append(all, route{Rule: rule, Source: source})
@@ -87,10 +87,10 @@ type field struct {
 // Hint returns a label that lists the rules that use the field.
 func (f field) Hint() string { return "for " + abbreviateList(f.Rules) }
 
-// fields returns the fields that the key functions read, sorted by name.
-func (a *admin) fields() (all []field) {
+// lookupFields returns the fields that the key functions read, sorted by name.
+func (a *admin) lookupFields() (all []field) {
 	rules := map[string][]string{}
-	for _, e := range a.ruleSources() {
+	for _, e := range a.rulesWithKeySources() {
 		for _, name := range formFields(e.Source) {
 			rules[name] = append(rules[name], e.Rule.Name())
 		}
@@ -118,7 +118,7 @@ func formFields(source catalog.Source) []string {
 // A target is a bucket that a form selects.
 type target struct {
 	Bucket
-	forEverybody bool // the key doesn't depend on the customer
+	isSharedByAll bool // the key doesn't depend on the customer
 }
 
 // formSelects reports whether rule matches the form's rule and text fields. The text distinguishes
@@ -150,7 +150,7 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 		if isExact {
 			t.Key = form.Get(exactField)
 		}
-		t.forEverybody = t.forEverybody || t.Key == ""
+		t.isSharedByAll = t.isSharedByAll || t.Key == ""
 		hasKey := t.Key != "" || isExact
 		isKnown := slices.ContainsFunc(found, func(o target) bool { return o.Key == t.Key && o.Rule.String() == t.Rule.String() })
 		if hasKey && !isKnown && formSelects(form, t.Rule) {
@@ -167,7 +167,7 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 // "" if the form lacks its fields. deriveErr is the first error from a key function that rejected
 // the input.
 func (a *admin) deriveTargets(ctx context.Context, form url.Values) (found []target, deriveErr error) {
-	for _, e := range a.ruleSources() {
+	for _, e := range a.rulesWithKeySources() {
 		if !formSelects(form, e.Rule) {
 			continue
 		}
@@ -234,7 +234,7 @@ func hasExactKey(form url.Values) bool {
 	if form.Get(exactField) != "" {
 		return true
 	}
-	return form.Has(exactField) && form.Get("key") == "" && len(customerOf(form)) == 0
+	return form.Has(exactField) && form.Get("key") == "" && len(customerFields(form)) == 0
 }
 
 // keyFor derives the key for route e from a form. It trims spaces around values, which usually come
@@ -277,7 +277,7 @@ func (a *admin) requireTargets(ctx context.Context, form url.Values) ([]target, 
 		return targets, err
 	}
 	var sources []string
-	for _, e := range a.ruleSources() {
+	for _, e := range a.rulesWithKeySources() {
 		if formSelects(form, e.Rule) && len(e.Source.Fields) > 0 {
 			sources = append(sources, e.Rule.Name()+" needs "+strings.Join(formFields(e.Source), ", "))
 		}
@@ -301,7 +301,7 @@ func (a *admin) oneTarget(ctx context.Context, form url.Values) (target, error) 
 		return target{}, errors.New("the rule has several key functions, which derive different keys from this input; look up the customer, and set exact to one of the keys")
 	}
 	t := targets[0]
-	if t.forEverybody && !hasExactKey(form) {
+	if t.isSharedByAll && !hasExactKey(form) {
 		return target{}, fmt.Errorf("all clients share this bucket of %s; to change it anyway, set exact to %q", t.Rule.Name(), t.Key)
 	}
 	return t, nil
@@ -312,7 +312,7 @@ func (t target) String() string { return t.describe(t.Rule.Name()) }
 
 // describe describes the bucket, using the given rule or plan name.
 func (t target) describe(name string) string {
-	if t.forEverybody {
+	if t.isSharedByAll {
 		return "the bucket that ALL clients share under " + name
 	}
 	return fmt.Sprintf("the key %s under %s", t.Key, name)

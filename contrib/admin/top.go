@@ -36,8 +36,8 @@ type topKey struct {
 	Usage *bucket.LimitUsage `json:",omitempty"`
 }
 
-// top returns each rule's most used and most denied keys, up to n per list.
-func (a *admin) top(ctx context.Context, n int) []topKeys {
+// fetchTopKeys returns each rule's most used and most denied keys, up to n per list.
+func (a *admin) fetchTopKeys(ctx context.Context, n int) []topKeys {
 	ctx, cancel := context.WithTimeout(ctx, topKeysTimeout)
 	defer cancel()
 	var reads sync.WaitGroup
@@ -52,7 +52,7 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 			sem <- struct{}{}
 			reads.Go(func() {
 				defer func() { <-sem }()
-				key.Usage = a.quotaUsage(ctx, k)
+				key.Usage = a.fetchQuotaUsage(ctx, k)
 			})
 		}
 		return converted
@@ -64,9 +64,9 @@ func (a *admin) top(ctx context.Context, n int) []topKeys {
 	return all
 }
 
-// quotaUsage returns a key's usage under its quota, the limit with the longest period. It returns
+// fetchQuotaUsage returns a key's usage under its quota, the limit with the longest period. It returns
 // nil if the usage can't be read.
-func (a *admin) quotaUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
+func (a *admin) fetchQuotaUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
 	if k.Truncated {
 		return nil
 	}
@@ -92,8 +92,8 @@ func percentUsed(u bucket.LimitUsage) int64 {
 	return int64(100 * float64(u.Used) / float64(u.Limit.Capacity()))
 }
 
-// usageClass returns the CSS class that highlights a limit that is used up, or nearly so.
-func usageClass(u bucket.LimitUsage) string {
+// usageCSSClass returns the CSS class that highlights a limit that is used up, or nearly so.
+func usageCSSClass(u bucket.LimitUsage) string {
 	switch {
 	case u.Remaining == 0:
 		return "bad"

@@ -15,8 +15,8 @@ var errSkipped = errors.New("skipped")
 
 // admission is the middleware's result for a request.
 type admission struct {
-	parts []part
-	undo  func() // refunds the charges; nil unless the request was admitted
+	descriptors []descriptorState
+	undo        func() // refunds the charges; nil unless the request was admitted
 }
 
 // admit decides the descriptors as the middleware does: it charges all of them or none. finish is
@@ -25,32 +25,32 @@ type admission struct {
 // Halfway to Envoy's deadline, admit also peeks at each key separately, and returns the first
 // denial. Otherwise one silent owner could delay the response past the deadline, and Envoy would
 // admit a client that is over another limit.
-func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
-	admitted, isOverruled := make(chan []part, 1), make(chan bool, 1)
+func (s *Service) admit(ctx context.Context, descriptors []descriptorState, finish func()) {
+	admitted, isOverruled := make(chan []descriptorState, 1), make(chan bool, 1)
 	defer close(isOverruled)
-	own := slices.Clone(parts)
+	own := slices.Clone(descriptors)
 	go func() {
 		defer finish()
 		a := s.charge(ctx, own)
-		admitted <- a.parts
+		admitted <- a.descriptors
 		if <-isOverruled && a.undo != nil {
 			a.undo()
 		}
 	}()
-	denied, halfTime := make(chan []part, 1), halfwayTimer(ctx, parts)
+	denied, halfTime := make(chan []descriptorState, 1), halfwayTimer(ctx, descriptors)
 	for {
 		select {
 		case result := <-admitted:
-			copy(parts, result)
+			copy(descriptors, result)
 			return
 		case <-halfTime:
-			go s.peekForDenial(ctx, slices.Clone(parts), denied)
+			go s.peekForDenial(ctx, slices.Clone(descriptors), denied)
 		case result := <-denied:
-			copy(parts, result)
+			copy(descriptors, result)
 			isOverruled <- true
 			return
 		case <-ctx.Done(): // Envoy may let the request pass, so don't refund the charges
-			failAll(parts, ctx.Err())
+			failAll(descriptors, ctx.Err())
 			return
 		}
 	}
@@ -58,9 +58,9 @@ func (s *Service) admit(ctx context.Context, parts []part, finish func()) {
 
 // halfwayTimer returns a channel that fires halfway to ctx's deadline. It returns nil if there is
 // no deadline, or only one descriptor.
-func halfwayTimer(ctx context.Context, parts []part) <-chan time.Time {
+func halfwayTimer(ctx context.Context, descriptors []descriptorState) <-chan time.Time {
 	deadline, ok := ctx.Deadline()
-	if !ok || len(parts) < 2 {
+	if !ok || len(descriptors) < 2 {
 		return nil
 	}
 	return time.After(time.Until(deadline) / 2)
@@ -68,59 +68,59 @@ func halfwayTimer(ctx context.Context, parts []part) <-chan time.Time {
 
 // charge asks the middleware to admit the descriptors that have a rate limit, and stores each
 // decision in its descriptor.
-func (s *Service) charge(ctx context.Context, parts []part) admission {
-	var limited []*part
+func (s *Service) charge(ctx context.Context, descriptors []descriptorState) admission {
+	var limited []*descriptorState
 	var charges []middleware.RemoteCharge
-	for i := range parts {
-		p := &parts[i]
+	for i := range descriptors {
+		desc := &descriptors[i]
 		switch {
-		case p.Rule == nil:
-		case isConcurrent(p.Rule):
-			p.err = bucket.ErrNotRateLimit
+		case desc.Rule == nil:
+		case isConcurrent(desc.Rule):
+			desc.err = bucket.ErrNotRateLimit
 		default:
-			limited = append(limited, p)
-			charges = append(charges, middleware.RemoteCharge{Rule: p.Rule, Key: p.Key, Tokens: p.tokens, Timing: p.timing})
+			limited = append(limited, desc)
+			charges = append(charges, middleware.RemoteCharge{Rule: desc.Rule, Key: desc.Key, Tokens: desc.tokens, Timing: desc.timing})
 		}
 	}
 	req, denial, err := s.middleware.Admit(ctx, charges, middleware.NobodyWaits)
 	if err != nil {
-		failAll(parts, err)
-		return admission{parts: parts}
+		failAll(descriptors, err)
+		return admission{descriptors: descriptors}
 	}
-	for i, p := range limited {
+	for i, desc := range limited {
 		decided := req.Parts[i]
-		p.Rule, p.decision, p.isHidden = req.RuleInForce(decided), decided.Decision, !req.IsShown(decided)
+		desc.Rule, desc.decision, desc.isLimitHidden = req.RuleInForce(decided), decided.Decision, !req.IsShown(decided)
 		if !decided.Decided {
-			p.err = errSkipped
+			desc.err = errSkipped
 		}
-		if p.timing == middleware.KnownLater {
-			restorePeekedToken(&p.decision)
+		if desc.timing == middleware.KnownLater {
+			restorePeekedToken(&desc.decision)
 		}
 	}
 	if denial != nil {
-		return admission{parts: parts}
+		return admission{descriptors: descriptors}
 	}
-	return admission{parts, req.Cancel}
+	return admission{descriptors, req.Cancel}
 }
 
 // peekForDenial peeks at all keys in parallel. On the first denial, it sends a copy of descriptors
 // to denied, with all but the denying one marked as skipped.
-func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<- []part) {
+func (s *Service) peekForDenial(ctx context.Context, descriptors []descriptorState, denied chan<- []descriptorState) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	forEachParallel(len(parts), func(i int) {
-		p := parts[i]
-		if p.Rule == nil || p.timing == middleware.Incurred {
+	forEachParallel(len(descriptors), func(i int) {
+		desc := descriptors[i]
+		if desc.Rule == nil || desc.timing == middleware.Incurred {
 			return
 		}
-		p.decision, p.err = s.middleware.Peek(ctx, p.Rule, p.Key, max(1, p.tokens))
-		if !p.isOverLimit() {
+		desc.decision, desc.err = s.middleware.Peek(ctx, desc.Rule, desc.Key, max(1, desc.tokens))
+		if !desc.isOverLimit() {
 			return
 		}
 		cancel()
-		result := slices.Clone(parts)
+		result := slices.Clone(descriptors)
 		failAll(result, errSkipped)
-		result[i] = p
+		result[i] = desc
 		select {
 		case denied <- result:
 		default: // another denial was already sent
@@ -129,9 +129,9 @@ func (s *Service) peekForDenial(ctx context.Context, parts []part, denied chan<-
 }
 
 // failAll marks every descriptor as undecided because of err.
-func failAll(parts []part, err error) {
-	for i := range parts {
-		parts[i].err = err
+func failAll(descriptors []descriptorState, err error) {
+	for i := range descriptors {
+		descriptors[i].err = err
 	}
 }
 

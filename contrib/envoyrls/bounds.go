@@ -22,8 +22,8 @@ const (
 	maxRequestSize = 512 << 10
 	maxHeaderSize  = 16 << 10
 
-	maxCalls   = 1024     // concurrent calls per server; Envoy's default for an upstream
-	maxPending = 16 << 10 // descriptors in progress per Service
+	maxCalls              = 1024     // concurrent calls per server; Envoy's default for an upstream
+	maxPendingDescriptors = 16 << 10 // descriptors in progress per Service
 
 	handshakeTimeout = 10 * time.Second
 	callTimeout      = 15 * time.Second // longer than a node's maximum RequestTimeout

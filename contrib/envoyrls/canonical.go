@@ -14,7 +14,7 @@ import (
 // canonicalValue normalizes a descriptor entry's value, so that equivalent values share a bucket.
 // Operators name the entries freely, so the kind of value (address, path, credential) must often be
 // inferred from the value itself.
-func canonical(key, value string) string {
+func canonicalValue(key, value string) string {
 	if address, ok := clientaddr.Parse(value); ok {
 		return clientaddr.UnwrapIPv4(address).String()
 	}

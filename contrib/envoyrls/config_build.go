@@ -26,7 +26,7 @@ type builder struct {
 // childKey identifies a tree node by its parent, key and value.
 type childKey struct {
 	parent *tree
-	pair
+	keyValue
 }
 
 func newBuilder(options []bucket.RuleOption) *builder {
@@ -94,7 +94,7 @@ func (b *builder) addChild(t *tree, d *descriptor) *tree {
 		b.errorf(d.At, "missing key; every descriptor needs a key")
 		return nil
 	}
-	p := childKey{t, pair{d.Key, d.Value}}
+	p := childKey{t, keyValue{d.Key, d.Value}}
 	if first, exists := b.definedAt[p]; exists {
 		b.errorf(d.At, "duplicate key %.50q with the value %.50q, first defined at %s; keep one", d.Key, d.Value, first)
 		return nil

@@ -18,44 +18,44 @@ const deadlineMargin = 2 * time.Millisecond
 // decideAll decides all descriptors, and reports whether the request is over the limit. One
 // descriptor's denial takes precedence over another's error, because Envoy lets a request pass
 // after an error. The error is a gRPC status.
-func (s *Service) decideAll(ctx context.Context, parts []part) (over bool, err error) {
-	if !s.pending.tryAcquire(len(parts)) {
-		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPending)
+func (s *Service) decideAll(ctx context.Context, descriptors []descriptorState) (over bool, err error) {
+	if !s.pending.tryAcquire(len(descriptors)) {
+		return false, status.Errorf(codes.ResourceExhausted, "envoyrls: %d descriptors are being decided; add replicas", maxPendingDescriptors)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-deadlineMargin))
 		defer cancel()
 	}
-	finish := func() { s.pending.release(len(parts)) }
-	if followsReference(parts) {
-		s.decideAsReference(ctx, parts, finish)
+	finish := func() { s.pending.release(len(descriptors)) }
+	if followsEnvoyRatelimit(descriptors) {
+		s.decideIndependently(ctx, descriptors, finish)
 	} else {
-		s.admit(ctx, parts, finish)
+		s.admit(ctx, descriptors, finish)
 	}
-	if isOver(parts) {
+	if isRequestOverLimit(descriptors) {
 		return true, nil
 	}
-	for i := range parts {
-		if err := parts[i].err; err != nil {
+	for i := range descriptors {
+		if err := descriptors[i].err; err != nil {
 			return false, statusOf(err)
 		}
 	}
 	return false, nil
 }
 
-// isOver reports whether a request is over the limit.
-func isOver(parts []part) bool {
+// isRequestOverLimit reports whether a request is over the limit.
+func isRequestOverLimit(descriptors []descriptorState) bool {
 	quotas, quotasOver := 0, 0
-	for i := range parts {
-		p := &parts[i]
+	for i := range descriptors {
+		desc := &descriptors[i]
 		switch {
-		case p.Quota && p.Rule != nil:
+		case desc.Quota && desc.Rule != nil:
 			quotas++
-			if p.isOverLimit() {
+			if desc.isOverLimit() {
 				quotasOver++
 			}
-		case p.isOverLimit():
+		case desc.isOverLimit():
 			return true
 		}
 	}

@@ -98,8 +98,8 @@ type Match struct {
 	// descriptor is not over its limit.
 	Metadata *structpb.Struct
 
-	fromConfig bool // the descriptor is decided as in envoyproxy/ratelimit
-	lacksPlan  bool // the descriptor names a plan that Rule doesn't have
+	fromConfig     bool // the descriptor is decided as in envoyproxy/ratelimit
+	hasUnknownPlan bool // the descriptor names a plan that Rule doesn't have
 }
 
 // Options configures a Service. The zero value has useful defaults.
@@ -156,7 +156,7 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	}
-	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPending}, middleware: middleware.NewService("envoyrls", limiter)}
+	s := &Service{limiter: limiter, options: options, pending: budget{limit: maxPendingDescriptors}, middleware: middleware.NewService("envoyrls", limiter)}
 	s.middleware.SetLog(options.Log)
 	s.Use(source)
 	s.logRuleProblems(context.Background(), source)
@@ -169,13 +169,13 @@ func (s *Service) Use(source Source) { s.source.Store(&source) }
 
 // ShouldRateLimit implements the protocol.
 func (s *Service) ShouldRateLimit(ctx context.Context, request *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
-	parts, err := s.resolveParts(ctx, request)
+	descriptors, err := s.resolveDescriptors(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	over, err := s.decideAll(ctx, parts)
+	over, err := s.decideAll(ctx, descriptors)
 	if err != nil {
 		return nil, err
 	}
-	return s.response(request, parts, over), nil
+	return s.response(request, descriptors, over), nil
 }

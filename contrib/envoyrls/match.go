@@ -12,25 +12,25 @@ import (
 
 // A tree holds the rules of one domain. Each level matches one entry of a descriptor.
 type tree struct {
-	exact     map[pair]*tree   // children that match a key and a value
-	wildcards []wildcard       // children that match a pattern, in file order
-	anyValue  map[string]*tree // children that match a key with any value
-	leaf      Match            // result for descriptors that end at this level; Key is unset
+	exact     map[keyValue]*tree // children that match a key and a value
+	wildcards []wildcard         // children that match a pattern, in file order
+	anyValue  map[string]*tree   // children that match a key with any value
+	leaf      Match              // result for descriptors that end at this level; Key is unset
 	// strict selects envoyproxy/ratelimit's matching: values aren't normalized, and only the first
 	// matching child is searched.
 	strict bool
 }
 
-type pair struct{ key, value string }
+type keyValue struct{ key, value string }
 
 // wildcard matches entries by a pattern with asterisks.
 type wildcard struct {
 	// key is the entry key to match. It is "" if the configured key itself has an asterisk; the
 	// pattern is then matched against "<key>_<value>".
-	key    string
-	parts  []string // the pattern, split at its asterisks
-	shared bool     // all values share a bucket
-	child  *tree
+	key      string
+	literals []string // the pattern, split at its asterisks
+	shared   bool     // all values share a bucket
+	child    *tree
 }
 
 func newWildcard(key, value string, shared bool) wildcard {
@@ -46,14 +46,14 @@ func newWildcard(key, value string, shared bool) wildcard {
 
 // match reports whether e matches the pattern. keyValues holds the text that e adds to the limiter
 // key, or is nil if all matching entries share a bucket.
-func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok bool) {
+func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (keyValues []string, ok bool) {
 	text := e.GetValue()
 	if w.key == "" {
 		text = e.GetKey() + "_" + text
 	} else if w.key != e.GetKey() {
 		return nil, false
 	}
-	if !matchesPattern(w.parts, text) {
+	if !matchesPattern(w.literals, text) {
 		return nil, false
 	}
 	if w.shared {
@@ -65,18 +65,18 @@ func (w *wildcard) match(e *common.RateLimitDescriptor_Entry) (free []string, ok
 // children yields the children that match e, most specific first. With each child it yields the
 // value, if any, that e adds to the limiter key.
 func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []string] {
-	return func(yield func(child *tree, free []string) bool) {
-		if child := t.exact[pair{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
+	return func(yield func(child *tree, keyValues []string) bool) {
+		if child := t.exact[keyValue{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
 			return
 		}
 		value := t.keyOf(e.GetValue())
-		if child := t.exact[pair{e.GetKey(), value}]; value != e.GetValue() && child != nil {
+		if child := t.exact[keyValue{e.GetKey(), value}]; value != e.GetValue() && child != nil {
 			if !yield(child, nil) {
 				return
 			}
 		}
 		for _, w := range t.wildcards {
-			if free, ok := w.match(e); ok && !yield(w.child, free) {
+			if keyValues, ok := w.match(e); ok && !yield(w.child, keyValues) {
 				return
 			}
 		}
@@ -102,8 +102,8 @@ func (t *tree) find(entries []*common.RateLimitDescriptor_Entry, values []string
 		m.Key = joinKey(values)
 		return m, m.Rule != nil || m.Unlimited
 	}
-	for child, free := range t.children(entries[0]) {
-		m, ok := child.find(entries[1:], slices.Concat(values, free))
+	for child, keyValues := range t.children(entries[0]) {
+		m, ok := child.find(entries[1:], slices.Concat(values, keyValues))
 		if ok || t.strict {
 			return m, ok
 		}
@@ -125,8 +125,8 @@ func search(domains map[string]*tree, domain string, entries []*common.RateLimit
 
 // matchesPattern reports whether value consists of the literals, in order, with any text between
 // them.
-func matchesPattern(parts []string, value string) bool {
-	first, last := parts[0], parts[len(parts)-1]
+func matchesPattern(literals []string, value string) bool {
+	first, last := literals[0], literals[len(literals)-1]
 	rest, ok := strings.CutPrefix(value, first)
 	if !ok {
 		return false
@@ -134,8 +134,8 @@ func matchesPattern(parts []string, value string) bool {
 	if rest, ok = strings.CutSuffix(rest, last); !ok {
 		return false
 	}
-	for _, part := range parts[1 : len(parts)-1] {
-		if _, rest, ok = strings.Cut(rest, part); !ok {
+	for _, literal := range literals[1 : len(literals)-1] {
+		if _, rest, ok = strings.Cut(rest, literal); !ok {
 			return false
 		}
 	}

@@ -18,28 +18,30 @@ import (
 const maxHits = 1 << 40
 
 // descriptorState holds the rule, key, cost and decision for one descriptor of a request.
-type part struct {
+type descriptorState struct {
 	Match
-	tokens   int64 // cost of the descriptor; negative for a refund
-	timing   middleware.CostTiming
-	decision bucket.Decision
-	isHidden bool  // the response omits the limit, as in shadow mode
-	err      error // if non-nil, decision is invalid
+	tokens        int64 // cost of the descriptor; negative for a refund
+	timing        middleware.CostTiming
+	decision      bucket.Decision
+	isLimitHidden bool  // the response omits the limit, as in shadow mode
+	err           error // if non-nil, decision is invalid
 }
 
-func (p *part) isDecided() bool { return p.Rule != nil && p.err == nil }
+func (desc *descriptorState) isDecided() bool { return desc.Rule != nil && desc.err == nil }
 
 // isLimitShown reports whether the response includes the descriptor's limit. The limit is omitted
 // after a decision by slack, because the remaining tokens are unknown and Envoy's headers would
 // show them as 0.
-func (p *part) isShown() bool { return p.isDecided() && !p.isHidden && !p.decision.BySlack }
+func (desc *descriptorState) isLimitShown() bool {
+	return desc.isDecided() && !desc.isLimitHidden && !desc.decision.BySlack
+}
 
 // isOverLimit reports whether the descriptor is over its limit.
-func (p *part) isOverLimit() bool { return p.isDecided() && !p.decision.Allowed }
+func (desc *descriptorState) isOverLimit() bool { return desc.isDecided() && !desc.decision.Allowed }
 
-// resolveParts returns the rule, key and cost for each descriptor of a request. A descriptor's
+// resolveDescriptors returns the rule, key and cost for each descriptor of a request. A descriptor's
 // content never causes an error, because it may come from a client's headers.
-func (s *Service) resolveParts(ctx context.Context, request *rls.RateLimitRequest) ([]part, error) {
+func (s *Service) resolveDescriptors(ctx context.Context, request *rls.RateLimitRequest) ([]descriptorState, error) {
 	if request.GetDomain() == "" {
 		return nil, status.Error(codes.InvalidArgument, "envoyrls: no domain; set the domain in the configuration of the filter")
 	}
@@ -48,13 +50,13 @@ func (s *Service) resolveParts(ctx context.Context, request *rls.RateLimitReques
 	}
 	source := *s.source.Load()
 	s.logRuleProblems(ctx, source)
-	parts := make([]part, len(request.Descriptors))
+	descriptors := make([]descriptorState, len(request.Descriptors))
 	for i, d := range request.Descriptors {
 		tokens := cost(request, d)
-		parts[i] = part{Match: s.match(ctx, source, request.Domain, d), tokens: tokens, timing: s.timing(ctx, d, tokens)}
+		descriptors[i] = descriptorState{Match: s.match(ctx, source, request.Domain, d), tokens: tokens, timing: s.costTiming(ctx, d, tokens)}
 	}
-	dropReplaced(parts)
-	return parts, nil
+	dropReplaced(descriptors)
+	return descriptors, nil
 }
 
 // cost returns the cost of a descriptor in tokens.
@@ -69,11 +71,11 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor) int64 {
 	return tokens
 }
 
-// timing infers when a descriptor's cost is incurred. The protocol doesn't say whether Envoy is
+// costTiming infers when a descriptor's cost is incurred. The protocol doesn't say whether Envoy is
 // asking before a request or reporting after it. Only a descriptor's own hits_addend can come from
 // the response, so a value above 1 there is treated as already incurred, unless marked otherwise.
-func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.CostTiming {
-	isReported := d.GetHitsAddend() != nil && !s.isKnownInAdvance(ctx, d)
+func (s *Service) costTiming(ctx context.Context, d *common.RateLimitDescriptor, tokens int64) middleware.CostTiming {
+	isReported := d.GetHitsAddend() != nil && !s.isCostKnownInAdvance(ctx, d)
 	switch {
 	case tokens == 0:
 		return middleware.KnownLater
@@ -83,8 +85,8 @@ func (s *Service) timing(ctx context.Context, d *common.RateLimitDescriptor, tok
 	return middleware.InAdvance
 }
 
-// isKnownInAdvance reports whether a descriptor marks its cost as known before the request.
-func (s *Service) isKnownInAdvance(ctx context.Context, d *common.RateLimitDescriptor) bool {
+// isCostKnownInAdvance reports whether a descriptor marks its cost as known before the request.
+func (s *Service) isCostKnownInAdvance(ctx context.Context, d *common.RateLimitDescriptor) bool {
 	for _, e := range d.GetEntries() {
 		if e.GetKey() != costKey {
 			continue
@@ -107,7 +109,7 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	}
 	entries := d.GetEntries()
 	if !m.fromConfig {
-		entries = withoutMarkers(entries)
+		entries = withoutOptionEntries(entries)
 	}
 	if rule := s.inlineRule(domain, entries, d.GetLimit(), m); rule != nil {
 		return Match{Rule: rule, Key: keyOfEntries(entries, m.fromConfig), fromConfig: m.fromConfig}
@@ -115,7 +117,7 @@ func (s *Service) match(ctx context.Context, source Source, domain string, d *co
 	if m.Rule == nil && !m.Unlimited {
 		s.recordUnmatched(ctx, domain, d)
 	}
-	if m.lacksPlan {
+	if m.hasUnknownPlan {
 		s.middleware.WarnOnce(ctx, "a descriptor has an unknown plan, so the rule itself applies; add the plan", m.Rule.Name())
 	}
 	return m
@@ -156,21 +158,21 @@ func keyOfEntries(entries []*common.RateLimitDescriptor_Entry, verbatim bool) st
 	for i, e := range entries {
 		values[i] = e.GetValue()
 		if !verbatim {
-			values[i] = keyOfValue(canonical(e.GetKey(), e.GetValue()))
+			values[i] = keyOfValue(canonicalValue(e.GetKey(), e.GetValue()))
 		}
 	}
 	return joinKey(values)
 }
 
 // dropReplaced clears each match whose name is listed in another match's Replaces.
-func dropReplaced(parts []part) {
+func dropReplaced(descriptors []descriptorState) {
 	var replaced []string
-	for i := range parts {
-		replaced = append(replaced, parts[i].Replaces...)
+	for i := range descriptors {
+		replaced = append(replaced, descriptors[i].Replaces...)
 	}
-	for i := range parts {
-		if p := &parts[i]; p.Name != "" && p.Rule != nil && slices.Contains(replaced, p.Name) {
-			p.Match = Match{fromConfig: p.fromConfig}
+	for i := range descriptors {
+		if desc := &descriptors[i]; desc.Name != "" && desc.Rule != nil && slices.Contains(replaced, desc.Name) {
+			desc.Match = Match{fromConfig: desc.fromConfig}
 		}
 	}
 }

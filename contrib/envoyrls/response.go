@@ -19,39 +19,39 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
-func (s *Service) response(request *rls.RateLimitRequest, parts []part, over bool) *rls.RateLimitResponse {
+func (s *Service) response(request *rls.RateLimitRequest, descriptors []descriptorState, over bool) *rls.RateLimitResponse {
 	response := &rls.RateLimitResponse{OverallCode: rls.RateLimitResponse_OK}
 	if over {
 		response.OverallCode = rls.RateLimitResponse_OVER_LIMIT
 	}
-	for i := range parts {
-		response.Statuses = append(response.Statuses, parts[i].status())
+	for i := range descriptors {
+		response.Statuses = append(response.Statuses, descriptors[i].status())
 	}
-	response.ResponseHeadersToAdd = s.headers(parts, over)
+	response.ResponseHeadersToAdd = s.headers(descriptors, over)
 	if s.options.Metadata {
-		response.DynamicMetadata = metadata(request, parts)
+		response.DynamicMetadata = metadata(request, descriptors)
 	}
 	return response
 }
 
 // status returns the response to one descriptor.
-func (p *part) status() *rls.RateLimitResponse_DescriptorStatus {
+func (desc *descriptorState) status() *rls.RateLimitResponse_DescriptorStatus {
 	s := &rls.RateLimitResponse_DescriptorStatus{Code: rls.RateLimitResponse_OK}
 	switch {
-	case p.Unlimited:
+	case desc.Unlimited:
 		s.LimitRemaining = math.MaxUint32
 		return s
-	case !p.isDecided():
+	case !desc.isDecided():
 		return s
-	case p.isOverLimit():
+	case desc.isOverLimit():
 		s.Code = rls.RateLimitResponse_OVER_LIMIT
 	}
-	d := &p.decision
-	if !p.isShown() {
+	d := &desc.decision
+	if !desc.isLimitShown() {
 		return s
 	}
 	s.CurrentLimit = &rls.RateLimitResponse_RateLimit{
-		Name:            cmp.Or(p.Name, d.Limit.Name),
+		Name:            cmp.Or(desc.Name, d.Limit.Name),
 		RequestsPerUnit: uint32(min(d.Limit.Count, math.MaxUint32)),
 		Unit:            unitCode(d.Limit.Per),
 	}
@@ -89,22 +89,22 @@ func untilWindowEnds(l bucket.Limit) time.Duration {
 
 // headers returns the response headers. They describe the descriptor with the longest RetryAfter,
 // or for an allowed request the descriptor with the fewest tokens left.
-func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
-	var best *part
-	for i := range parts {
-		p := &parts[i]
-		if !p.isShown() || p.isOverLimit() != over {
+func (s *Service) headers(descriptors []descriptorState, over bool) []*core.HeaderValue {
+	var best *descriptorState
+	for i := range descriptors {
+		desc := &descriptors[i]
+		if !desc.isLimitShown() || desc.isOverLimit() != over {
 			continue
 		}
-		if best == nil || p.isStricterThan(best) {
-			best = p
+		if best == nil || desc.isStricterThan(best) {
+			best = desc
 		}
 	}
 	if best == nil {
 		return nil
 	}
 	fields := http.Header{}
-	if over && !followsReference(parts) {
+	if over && !followsEnvoyRatelimit(descriptors) {
 		setRetryAfter(fields, &best.decision)
 	}
 	if s.options.Headers != nil {
@@ -113,7 +113,7 @@ func (s *Service) headers(parts []part, over bool) []*core.HeaderValue {
 	var values []*core.HeaderValue
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		for _, value := range fields[name] {
-			values = append(values, &core.HeaderValue{Key: strings.ToLower(name), Value: validText(value)})
+			values = append(values, &core.HeaderValue{Key: strings.ToLower(name), Value: toValidUTF8(value)})
 		}
 	}
 	return values
@@ -128,15 +128,15 @@ func setRetryAfter(h http.Header, d *bucket.Decision) {
 
 // isStricterThan reports whether desc has a longer RetryAfter than other if both are denied, or
 // fewer tokens left if both are allowed.
-func (p *part) isStricterThan(other *part) bool {
-	if p.isOverLimit() {
-		return p.decision.RetryAfter > other.decision.RetryAfter
+func (desc *descriptorState) isStricterThan(other *descriptorState) bool {
+	if desc.isOverLimit() {
+		return desc.decision.RetryAfter > other.decision.RetryAfter
 	}
-	return p.decision.Remaining < other.decision.Remaining
+	return desc.decision.Remaining < other.decision.Remaining
 }
 
-// validText replaces invalid UTF-8, which would make encoding the response fail.
-func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+// toValidUTF8 replaces invalid UTF-8, which would make encoding the response fail.
+func toValidUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // RateLimitHeaders can be used as Options.Headers. It sets RateLimit-Limit, RateLimit-Remaining,
 // and RateLimit-Reset in seconds (draft-ietf-httpapi-ratelimit-headers-03), as envoyproxy/ratelimit

@@ -11,22 +11,22 @@ import (
 
 // metadata describes the request for the next filters of Envoy, in the same form as
 // envoyproxy/ratelimit.
-func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
-	descriptors := &structpb.ListValue{}
+func metadata(request *rls.RateLimitRequest, descriptors []descriptorState) *structpb.Struct {
+	list := &structpb.ListValue{}
 	for _, d := range request.Descriptors {
-		descriptors.Values = append(descriptors.Values, structpb.NewStructValue(descriptorMetadata(d)))
+		list.Values = append(list.Values, structpb.NewStructValue(descriptorMetadata(d)))
 	}
 	fields := map[string]*structpb.Value{
 		"domain":      structpb.NewStringValue(request.Domain),
-		"descriptors": structpb.NewListValue(descriptors),
+		"descriptors": structpb.NewListValue(list),
 	}
 	if request.HitsAddend != 0 {
 		fields["hitsAddend"] = structpb.NewNumberValue(float64(request.HitsAddend))
 	}
 	matches := &structpb.Struct{}
-	for i := range parts {
-		if p := &parts[i]; p.isDecided() && !p.isOverLimit() {
-			merge(matches, p.Metadata)
+	for i := range descriptors {
+		if desc := &descriptors[i]; desc.isDecided() && !desc.isOverLimit() {
+			merge(matches, desc.Metadata)
 		}
 	}
 	if len(matches.Fields) > 0 {
@@ -39,7 +39,7 @@ func metadata(request *rls.RateLimitRequest, parts []part) *structpb.Struct {
 func descriptorMetadata(d *common.RateLimitDescriptor) *structpb.Struct {
 	entries := &structpb.ListValue{}
 	for _, e := range d.GetEntries() {
-		entries.Values = append(entries.Values, structpb.NewStringValue(validText(e.GetKey()+"="+e.GetValue())))
+		entries.Values = append(entries.Values, structpb.NewStringValue(toValidUTF8(e.GetKey()+"="+e.GetValue())))
 	}
 	fields := map[string]*structpb.Value{"entries": structpb.NewListValue(entries)}
 	if l := d.GetLimit(); l != nil {

@@ -57,7 +57,7 @@ const (
 	inAdvance = "in_advance"
 )
 
-func isMarker(e *common.RateLimitDescriptor_Entry) bool {
+func isOptionEntry(e *common.RateLimitDescriptor_Entry) bool {
 	return e.GetKey() == planKey || e.GetKey() == costKey
 }
 
@@ -74,7 +74,7 @@ type ruleIndex struct {
 }
 
 func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
-	index := s.current()
+	index := s.currentIndex()
 	entries, plan := canonicalEntries(entries)
 	m, known := search(index.domains, domain, entries)
 	if m.Rule == nil || plan == "" {
@@ -84,7 +84,7 @@ func (s *ruleSource) Find(domain string, entries []*common.RateLimitDescriptor_E
 	if ok {
 		m.Rule = rule
 	}
-	m.lacksPlan = !ok
+	m.hasUnknownPlan = !ok
 	return m, known
 }
 
@@ -95,20 +95,20 @@ func canonicalEntries(entries []*common.RateLimitDescriptor_Entry) (rest []*comm
 		if e.GetKey() == planKey {
 			plan = e.GetValue()
 		}
-		if !isMarker(e) {
-			rest = append(rest, &common.RateLimitDescriptor_Entry{Key: e.GetKey(), Value: canonical(e.GetKey(), e.GetValue())})
+		if !isOptionEntry(e) {
+			rest = append(rest, &common.RateLimitDescriptor_Entry{Key: e.GetKey(), Value: canonicalValue(e.GetKey(), e.GetValue())})
 		}
 	}
 	return rest, plan
 }
 
 // withoutOptionEntries returns a copy of the entries without shoal_plan and shoal_cost.
-func withoutMarkers(entries []*common.RateLimitDescriptor_Entry) []*common.RateLimitDescriptor_Entry {
-	return slices.DeleteFunc(slices.Clone(entries), isMarker)
+func withoutOptionEntries(entries []*common.RateLimitDescriptor_Entry) []*common.RateLimitDescriptor_Entry {
+	return slices.DeleteFunc(slices.Clone(entries), isOptionEntry)
 }
 
-// current returns the index of the current rules.
-func (s *ruleSource) current() *ruleIndex {
+// currentIndex returns the index of the current rules.
+func (s *ruleSource) currentIndex() *ruleIndex {
 	set, index := s.set(), s.index.Load()
 	if index == nil || index.set != set {
 		index = newRuleIndex(set)
@@ -148,14 +148,14 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 	for level := range strings.SplitSeq(path, "/") {
 		key, value, hasValue := strings.Cut(level, "=")
 		key, value = unescape(key), unescape(value)
-		problem = cmp.Or(problem, checkLevel(key, value, hasValue))
+		problem = cmp.Or(problem, checkNameSegment(key, value, hasValue))
 		switch {
 		case !hasValue:
 			t = t.ensureAnyValueChild(key)
 		case problem != nil: // don't normalize an invalid rule, which could then match too much
 			t = t.ensureChild(key, value)
 		default:
-			t = t.ensureChild(key, canonical(key, value))
+			t = t.ensureChild(key, canonicalValue(key, value))
 		}
 	}
 	if t.leaf.Rule != nil {
@@ -167,9 +167,9 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 
 // ensureChild returns the child for a key and a value, creating it if necessary.
 func (t *tree) ensureChild(key, value string) *tree {
-	p := pair{key, value}
+	p := keyValue{key, value}
 	if t.exact == nil {
-		t.exact = map[pair]*tree{}
+		t.exact = map[keyValue]*tree{}
 	}
 	if t.exact[p] == nil {
 		t.exact[p] = &tree{strict: t.strict}

@@ -41,8 +41,8 @@ func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	return nil
 }
 
-// checkLevel returns an error if one key[=value] segment of a rule name can never match an entry.
-func checkLevel(key, value string, hasValue bool) error {
+// checkNameSegment returns an error if one key[=value] segment of a rule name can never match an entry.
+func checkNameSegment(key, value string, hasValue bool) error {
 	switch {
 	case key == "":
 		return neverMatches("a key is empty; write a slash in a value as %%2F")

@@ -30,7 +30,7 @@ func (s *Service) recordUnknownDomain(ctx context.Context, domain string) {
 // It doesn't log the values, which clients control and which may be credentials.
 func (s *Service) recordUnmatched(ctx context.Context, domain string, d *common.RateLimitDescriptor) {
 	s.unknownDescriptor.Add(1)
-	entries := withoutMarkers(d.GetEntries())
+	entries := withoutOptionEntries(d.GetEntries())
 	s.middleware.WarnOnce(ctx, "a descriptor matches no rule, so it isn't limited; if that is intended, add this rule with mode off", bounded.Text(ruleNameForKeys(domain, entries)))
 }
 
@@ -49,7 +49,7 @@ func (s *Service) logRuleProblems(ctx context.Context, source Source) {
 	if !ok {
 		return
 	}
-	index := file.current()
+	index := file.currentIndex()
 	if s.loggedIndex.Load() == index {
 		return
 	}

@@ -29,8 +29,8 @@ func checkAccess(o Options) (errs []error) {
 	return errs
 }
 
-// guard returns a handler that checks the caller, calls f, and writes f's error.
-func (a *api) guard(f func(http.ResponseWriter, *http.Request) error) http.Handler {
+// withAuthorization returns a handler that checks the caller, calls f, and writes f's error.
+func (a *api) withAuthorization(f func(http.ResponseWriter, *http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		err := a.authorize(w, r)
@@ -79,7 +79,7 @@ func tokenOf(r *http.Request) string {
 // are recognized by Origin or Sec-Fetch-Site. Proxies forward those two headers to /auth, so /auth
 // requires X-Forwarded-For instead, which a page can't set without CORS approval.
 func (a *api) refuseWebPages(r *http.Request) error {
-	if host := (&url.URL{Host: r.Host}).Hostname(); !a.isOwnHost(host) {
+	if host := (&url.URL{Host: r.Host}).Hostname(); !a.isAllowedHost(host) {
 		return &problem{http.StatusForbidden, "Host", fmt.Sprintf("without a token, use an IP address or localhost, or allow the name %.253q", host)}
 	}
 	if strings.HasPrefix(r.URL.Path, "/auth/") {
@@ -96,8 +96,8 @@ func (a *api) refuseWebPages(r *http.Request) error {
 	return nil
 }
 
-// isOwnHost reports whether host is safe from DNS rebinding.
-func (a *api) isOwnHost(host string) bool {
+// isAllowedHost reports whether host is safe from DNS rebinding.
+func (a *api) isAllowedHost(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}

@@ -108,7 +108,7 @@ type api struct {
 
 // New returns the handler, which is safe for concurrent use. The error names all invalid options.
 func New(node *cluster.Node, o Options) (http.Handler, error) {
-	if err := check(node, o); err != nil {
+	if err := checkOptions(node, o); err != nil {
 		return nil, fmt.Errorf("httpapi: %w", err)
 	}
 	o.Hosts = slices.Clone(o.Hosts)
@@ -117,17 +117,17 @@ func New(node *cluster.Node, o Options) (http.Handler, error) {
 	a.rejectionLog = bounded.Log(a.service.Log())
 	a.registerKeySources()
 	mux := http.NewServeMux()
-	mux.Handle("/auth/{rule}", a.guard(a.auth))
-	mux.Handle("/auth/{rule}/header/{name}", a.guard(a.auth))
-	mux.Handle("POST /take", a.guard(a.take))
-	mux.Handle("POST /adjust", a.guard(a.adjust))
-	mux.Handle("POST /reset", a.guard(a.reset))
-	mux.Handle("POST /usage", a.guard(a.usage))
+	mux.Handle("/auth/{rule}", a.withAuthorization(a.forwardAuth))
+	mux.Handle("/auth/{rule}/header/{name}", a.withAuthorization(a.forwardAuth))
+	mux.Handle("POST /take", a.withAuthorization(a.take))
+	mux.Handle("POST /adjust", a.withAuthorization(a.adjust))
+	mux.Handle("POST /reset", a.withAuthorization(a.reset))
+	mux.Handle("POST /usage", a.withAuthorization(a.usage))
 	mux.HandleFunc("GET /openapi.yaml", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/yaml")
 		fmt.Fprint(w, openAPI)
 	})
-	mux.Handle("/", a.guard(noRoute))
+	mux.Handle("/", a.withAuthorization(noRoute))
 	return mux, nil
 }
 
@@ -154,7 +154,7 @@ func noRoute(w http.ResponseWriter, r *http.Request) error {
 	return &problem{http.StatusNotFound, "path", "expected /auth/{rule}, /take, /adjust, /reset or /usage; see GET /openapi.yaml"}
 }
 
-func check(node *cluster.Node, o Options) error {
+func checkOptions(node *cluster.Node, o Options) error {
 	var errs []error
 	if node == nil {
 		errs = append(errs, errors.New("node is nil; use the result of cluster.Start"))

@@ -74,7 +74,7 @@ func (a *api) adjust(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	rule, key, err := a.parseTarget(fields, "cost")
+	rule, key, err := a.parseRuleAndKey(fields, "cost")
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (a *api) adjust(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) reset(w http.ResponseWriter, r *http.Request) error {
-	rule, key, err := a.readTarget(w, r)
+	rule, key, err := a.readRuleAndKey(w, r)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (a *api) reset(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *api) usage(w http.ResponseWriter, r *http.Request) error {
-	rule, key, err := a.readTarget(w, r)
+	rule, key, err := a.readRuleAndKey(w, r)
 	if err != nil {
 		return err
 	}

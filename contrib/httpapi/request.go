@@ -51,27 +51,27 @@ func (a *api) readCharges(w http.ResponseWriter, r *http.Request) (charges []mid
 	return charges, true, nil
 }
 
-func (a *api) parseCharge(fields object) (c middleware.RemoteCharge, err error) {
+func (a *api) parseCharge(fields jsonObject) (c middleware.RemoteCharge, err error) {
 	c.Tokens = 1
-	c.Rule, c.Key, err = a.parseTarget(fields, "cost")
+	c.Rule, c.Key, err = a.parseRuleAndKey(fields, "cost")
 	if err == nil && fields["cost"] != nil {
 		c.Tokens, err = fields.intField("cost", 0)
 	}
 	return c, err
 }
 
-// readTarget reads a body that has only a rule and a key.
-func (a *api) readTarget(w http.ResponseWriter, r *http.Request) (*bucket.Rule, string, error) {
+// readRuleAndKey reads a body that has only a rule and a key.
+func (a *api) readRuleAndKey(w http.ResponseWriter, r *http.Request) (*bucket.Rule, string, error) {
 	fields, err := readObject(w, r)
 	if err != nil {
 		return nil, "", err
 	}
-	return a.parseTarget(fields)
+	return a.parseRuleAndKey(fields)
 }
 
-// parseTarget returns the rule and the key that a JSON object names. more lists any additional
+// parseRuleAndKey returns the rule and the key that a JSON object names. more lists any additional
 // fields that are allowed.
-func (a *api) parseTarget(fields object, more ...string) (rule *bucket.Rule, key string, err error) {
+func (a *api) parseRuleAndKey(fields jsonObject, more ...string) (rule *bucket.Rule, key string, err error) {
 	if err := fields.checkFields(append([]string{"rule", "plan", "key", "address", "authorization"}, more...)...); err != nil {
 		return nil, "", err
 	}
@@ -86,10 +86,10 @@ func (a *api) parseTarget(fields object, more ...string) (rule *bucket.Rule, key
 	return rule, key, err
 }
 
-// object holds the undecoded fields of a JSON object.
-type object map[string]json.RawMessage
+// jsonObject holds the undecoded fields of a JSON object.
+type jsonObject map[string]json.RawMessage
 
-func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
+func readObject(w http.ResponseWriter, r *http.Request) (jsonObject, error) {
 	// Require JSON, which a web page can't send to another origin without a CORS preflight.
 	if contentType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); contentType != "application/json" {
 		return nil, &problem{http.StatusUnsupportedMediaType, "Content-Type", "send application/json"}
@@ -104,7 +104,7 @@ func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
 	if !utf8.Valid(body) { // package json would replace the bytes, and different keys would share a bucket
 		return nil, badRequest("body", "not UTF-8; encode a binary key, for example in base64")
 	}
-	var fields object
+	var fields jsonObject
 	if err := json.Unmarshal(body, &fields); err != nil {
 		return nil, badRequest("body", `expected one JSON object, such as {"rule": "api", "key": "alice"}`)
 	}
@@ -112,7 +112,7 @@ func readObject(w http.ResponseWriter, r *http.Request) (object, error) {
 }
 
 // stringField returns the value of a required, non-empty string field.
-func (o object) stringField(field string) (string, error) {
+func (o jsonObject) stringField(field string) (string, error) {
 	var s string
 	if err := json.Unmarshal(o[field], &s); err != nil || s == "" {
 		return "", badRequest(field, "expected a non-empty string")
@@ -124,7 +124,7 @@ func (o object) stringField(field string) (string, error) {
 }
 
 // checkFields returns an error if the object has a field that is not in allowed.
-func (o object) checkFields(allowed ...string) error {
+func (o jsonObject) checkFields(allowed ...string) error {
 	for _, name := range slices.Sorted(maps.Keys(o)) {
 		if !slices.Contains(allowed, name) {
 			return badRequest(fmt.Sprintf("%.50s", name), "unknown field; the fields are %s", strings.Join(allowed, ", "))
@@ -134,7 +134,7 @@ func (o object) checkFields(allowed ...string) error {
 }
 
 // charges parses the "charges" field, which must be the object's only field.
-func (o object) charges() (list []object, err error) {
+func (o jsonObject) charges() (list []jsonObject, err error) {
 	if err := o.checkFields("charges"); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (o object) charges() (list []object, err error) {
 }
 
 // ruleName returns the name of the rule with its plan, such as "api@gold".
-func (o object) ruleName() (string, error) {
+func (o jsonObject) ruleName() (string, error) {
 	name, err := o.stringField("rule")
 	if err != nil || o["plan"] == nil {
 		return name, err
@@ -156,7 +156,7 @@ func (o object) ruleName() (string, error) {
 
 // key returns the "key" field, or derives the key from "address" or "authorization" as package
 // httpmw does.
-func (o object) key() (string, error) {
+func (o jsonObject) key() (string, error) {
 	given := slices.DeleteFunc([]string{"key", "address", "authorization"}, func(field string) bool { return o[field] == nil })
 	switch {
 	case len(given) > 1:
@@ -169,7 +169,7 @@ func (o object) key() (string, error) {
 	return o.stringField("key")
 }
 
-func (o object) addressKey() (string, error) {
+func (o jsonObject) addressKey() (string, error) {
 	text, err := o.stringField("address")
 	if err != nil {
 		return "", err
@@ -183,7 +183,7 @@ func (o object) addressKey() (string, error) {
 
 // authorizationKey derives the key from the "authorization" field. Only maxBodySize limits the
 // field's length, because a JWT may be long.
-func (o object) authorizationKey() (string, error) {
+func (o jsonObject) authorizationKey() (string, error) {
 	var value string
 	_ = json.Unmarshal(o["authorization"], &value) // a non-string leaves value empty
 	key := middleware.HeaderKey("Authorization", value)
@@ -194,7 +194,7 @@ func (o object) authorizationKey() (string, error) {
 }
 
 // intField returns the value of a required integer field, which must be in [least, maxCost].
-func (o object) intField(field string, least int64) (int64, error) {
+func (o jsonObject) intField(field string, least int64) (int64, error) {
 	n := least - 1 // out of range, so that JSON null, which leaves n unchanged, is rejected
 	if json.Unmarshal(o[field], &n) != nil || n < least || n > maxCost {
 		return 0, badRequest(field, "expected a whole number from %d to %d", least, maxCost)

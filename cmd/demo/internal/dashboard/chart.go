@@ -25,7 +25,7 @@ type point struct {
 	Ended   []int         `json:"ended"` // numbers of the stopped and killed replicas
 }
 
-func (l *load) point(now time.Duration, replicas []replicaStatus) point {
+func (l *load) chartPoint(now time.Duration, replicas []replicaStatus) point {
 	p := point{Time: now.Milliseconds(), Began: l.began.Milliseconds(), Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.maxAllowed(now)}
 	for number := range l.allowed {
 		if n := l.allowed[number].Load(); n > 0 {

@@ -14,8 +14,8 @@ import (
 
 var errClosed = errors.New("the demo is shutting down")
 
-// target is the body of a command for one replica or one zone.
-type target struct {
+// commandTarget is the body of a command for one replica or one zone.
+type commandTarget struct {
 	Name string `json:"name"`
 }
 
@@ -45,11 +45,13 @@ func (d *Dashboard) logEvent(kind, format string, args ...any) string {
 }
 
 // overshootBound returns the tracker of how far the current load may exceed its limit.
-func (d *Dashboard) guarantee() *guarantee { return d.load.Load().tally.Load().guarantee }
+func (d *Dashboard) overshootBound() *overshootBound {
+	return d.load.Load().tally.Load().overshootBound
+}
 
 // start starts a new replica, or restarts a stopped or killed one.
 func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
-	var t target
+	var t commandTarget
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
@@ -58,15 +60,15 @@ func (d *Dashboard) start(r *http.Request, body []byte) (any, error) {
 		if err != nil {
 			return "", err
 		}
-		d.guarantee().recordMembershipChange(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
+		d.overshootBound().recordMembershipChange(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
 		d.effects.expect(d.now(), name+" has joined",
-			func(o observation) bool { return o.has(name) && o.settled() })
+			func(o observation) bool { return o.hasReplica(name) && o.hasConverged() })
 		return d.logEvent("start", "%s starts", name), nil
 	})
 }
 
 func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
-	var t target
+	var t commandTarget
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
@@ -74,9 +76,9 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 		if err := d.cluster.Stop(t.Name); err != nil {
 			return "", err
 		}
-		d.guarantee().recordMembershipChange(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
+		d.overshootBound().recordMembershipChange(promise.Facts{Starts: 1, Replicas: len(d.cluster.Replicas()) - 1})
 		d.effects.expect(d.now(), t.Name+" has handed its counts over and left",
-			func(o observation) bool { return !o.has(t.Name) && !o.listsAsMember(t.Name) })
+			func(o observation) bool { return !o.hasReplica(t.Name) && !o.listsAsMember(t.Name) })
 		return d.logEvent("stop", "%s stops", t.Name), nil
 	})
 }
@@ -86,7 +88,7 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 const freezePeriod = 8 * time.Second
 
 func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
-	var t target
+	var t commandTarget
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
@@ -114,7 +116,7 @@ func (d *Dashboard) freeze(_ *http.Request, body []byte) (any, error) {
 }
 
 func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
-	var t target
+	var t commandTarget
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
@@ -124,7 +126,7 @@ func (d *Dashboard) kill(_ *http.Request, body []byte) (any, error) {
 // killZone kills the replicas of a zone at the same time. It skips replicas that are already
 // leaving.
 func (d *Dashboard) killZone(_ *http.Request, body []byte) (any, error) {
-	var t target
+	var t commandTarget
 	if err := decode(body, &t); err != nil {
 		return nil, err
 	}
@@ -154,11 +156,11 @@ func (d *Dashboard) crash(subject string, names []string) (string, error) {
 		return "", err
 	}
 	t := d.load.Load().tally.Load()
-	t.guarantee.recordCrash(d.now(), t.allowed.Load(), promise.CopyDelay+lag)
-	t.guarantee.recordMembershipChange(promise.Facts{Starts: len(names), Vanished: len(names), Replicas: len(d.cluster.Replicas())})
+	t.overshootBound.recordCrash(d.now(), t.allowed.Load(), promise.CopyDelay+lag)
+	t.overshootBound.recordMembershipChange(promise.Facts{Starts: len(names), Vanished: len(names), Replicas: len(d.cluster.Replicas())})
 	d.effects.expect(d.now(), "the others have taken over from "+subject, func(o observation) bool {
-		forgotten, restarted := !slices.ContainsFunc(names, o.listsAsMember), slices.ContainsFunc(names, o.has)
-		return forgotten && (o.settled() || restarted)
+		forgotten, restarted := !slices.ContainsFunc(names, o.listsAsMember), slices.ContainsFunc(names, o.hasReplica)
+		return forgotten && (o.hasConverged() || restarted)
 	})
 	return d.logEvent("kill", "%s killed", subject), nil
 }
@@ -169,9 +171,9 @@ func (d *Dashboard) split(*http.Request, []byte) (any, error) {
 		if err != nil {
 			return "", err
 		}
-		d.guarantee().recordSplit(d.now())
+		d.overshootBound().recordSplit(d.now())
 		d.effects.expect(d.now(), fmt.Sprintf("%s | %s: each side decides alone", strings.Join(sides[0], ", "), strings.Join(sides[1], ", ")),
-			func(o observation) bool { return o.isSplit() && o.settled() })
+			func(o observation) bool { return o.isSplit() && o.hasConverged() })
 		return d.logEvent("split", "network split"), nil
 	})
 }
@@ -179,8 +181,8 @@ func (d *Dashboard) split(*http.Request, []byte) (any, error) {
 func (d *Dashboard) heal(*http.Request, []byte) (any, error) {
 	return d.runExclusive(func() (string, error) {
 		d.cluster.Heal()
-		d.guarantee().recordHeal()
-		d.effects.expect(d.now(), "all replicas share the limit again", observation.united)
+		d.overshootBound().recordHeal()
+		d.effects.expect(d.now(), "all replicas share the limit again", observation.isOneCluster)
 		return d.logEvent("heal", "split ended"), nil
 	})
 }

@@ -35,13 +35,13 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// MaxNumber is the highest number that a replica can have.
-const MaxNumber = 31
+// MaxReplicaNumber is the highest number that a replica can have.
+const MaxReplicaNumber = 31
 
 // Replica is a replica of the demo.
 type Replica struct {
 	Node    *cluster.Node
-	Number  int         // 1 to MaxNumber; a later replica may reuse the number
+	Number  int         // 1 to MaxReplicaNumber; a later replica may reuse the number
 	Zone    string      // cluster.Config.Zone
 	Address string      // host:port for HTTP clients
 	Side    int         // 0, or 1 for the second side of a split
@@ -75,7 +75,7 @@ type Dashboard struct {
 	began    time.Time
 	latest   *latestUpdate
 	events   events
-	effects  effects
+	effects  pendingEffects
 	statuses statuses
 	chart    chart
 
@@ -93,7 +93,7 @@ type Dashboard struct {
 
 // New returns a Dashboard that polls c until Close is called.
 func New(c Cluster) *Dashboard {
-	d := &Dashboard{cluster: c, began: time.Now(), latest: newLatestUpdate(), effects: newEffects(), statuses: statuses{}}
+	d := &Dashboard{cluster: c, began: time.Now(), latest: newLatestUpdate(), effects: newPendingEffects(), statuses: statuses{}}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.handler = d.routes()
 	l, err := newLoad(nil, firstLoad, 0)
@@ -154,9 +154,9 @@ func (d *Dashboard) poll(last observation) observation {
 		d.logEvent("effect", "%s", text)
 	}
 	t := d.load.Load().tally.Load()
-	t.guarantee.observe(d.now(), t.allowed.Load(), o.united())
+	t.overshootBound.observe(d.now(), t.allowed.Load(), o.isOneCluster())
 	if o.hasTakeoverSince(last) {
-		t.guarantee.recordTakeover(d.now())
+		t.overshootBound.recordTakeover(d.now())
 	}
 	return o
 }

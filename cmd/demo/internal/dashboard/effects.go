@@ -8,7 +8,7 @@ import (
 
 // pendingEffects tracks the user's commands, such as killing a replica, until they take effect in
 // the cluster. Only its expect method is safe for concurrent use.
-type effects struct {
+type pendingEffects struct {
 	added   chan effect
 	waiting []effect
 }
@@ -25,11 +25,11 @@ const (
 	effectTimeout = time.Minute // an effect that takes longer is never logged
 )
 
-func newEffects() effects { return effects{added: make(chan effect, maxEffects)} }
+func newPendingEffects() pendingEffects { return pendingEffects{added: make(chan effect, maxEffects)} }
 
 // expect arranges for text to be logged once isDone reports that a command has taken effect. It
 // doesn't block.
-func (e *effects) expect(now time.Duration, text string, isDone func(observation) bool) {
+func (e *pendingEffects) expect(now time.Duration, text string, isDone func(observation) bool) {
 	select {
 	case e.added <- effect{now, text, isDone}:
 	default:
@@ -38,7 +38,7 @@ func (e *effects) expect(now time.Duration, text string, isDone func(observation
 
 // takeCompleted removes the effects that o shows as done, and returns a log line with the text and
 // duration of each. It also drops effects older than effectTimeout.
-func (e *effects) takeCompleted(o observation, now time.Duration) (texts []string) {
+func (e *pendingEffects) takeCompleted(o observation, now time.Duration) (texts []string) {
 	for len(e.added) > 0 {
 		e.waiting = append(e.waiting, <-e.added)
 	}

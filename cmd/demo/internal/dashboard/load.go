@@ -24,17 +24,17 @@ type load struct {
 
 	began   time.Duration
 	ended   atomic.Bool
-	allowed [MaxNumber + 1]atomic.Int64 // allowed requests by replica number
+	allowed [MaxReplicaNumber + 1]atomic.Int64 // allowed requests by replica number
 	denied  atomic.Int64
 	tally   atomic.Pointer[tally]
 }
 
 // tally holds the results since the user pressed "Count again", or since the start of the load.
 type tally struct {
-	checker   *loadtest.Checker
-	guarantee *guarantee
-	latency   loadtest.Latency
-	allowed   atomic.Int64
+	checker        *loadtest.Checker
+	overshootBound *overshootBound
+	latency        loadtest.Latency
+	allowed        atomic.Int64
 }
 
 // newLoad returns a load. Each load has its own rule, and so begins with full buckets. last is the
@@ -62,10 +62,10 @@ func newLoad(last *load, f loadForm, now time.Duration) (*load, error) {
 // resetTally resets the results shown on the page. An ongoing split or a recent crash carries over
 // from last, which is the previous load, l itself, or nil.
 func (l *load) resetTally(last *load, now time.Duration) {
-	t := &tally{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), guarantee: newGuarantee(l.bound, l.form.Users)}
-	t.guarantee.slack = l.rule.Slack()
+	t := &tally{checker: loadtest.NewChecker([]loadtest.Bound{l.bound}, l.form.Users), overshootBound: newOvershootBound(l.bound, l.form.Users)}
+	t.overshootBound.slack = l.rule.Slack()
 	if last != nil {
-		t.guarantee.inherit(last.tally.Load().guarantee, now)
+		t.overshootBound.inheritFaults(last.tally.Load().overshootBound, now)
 	}
 	l.tally.Store(t)
 }
@@ -91,7 +91,7 @@ func (l *load) maxAllowed(now time.Duration) float64 {
 // browser shows the page.
 func (d *Dashboard) runLoad(ctx context.Context, l *load) {
 	for again := true; again; again = ctx.Err() == nil && d.continueIfWatched(l) {
-		loadtest.Run(ctx, l.form.plan(), func(i int64, due time.Time) { d.dispatch(l, i, due) })
+		loadtest.Run(ctx, l.form.loadtestPlan(), func(i int64, due time.Time) { d.dispatch(l, i, due) })
 	}
 	l.ended.Store(true)
 }
@@ -117,14 +117,14 @@ func (d *Dashboard) dispatch(l *load, i int64, due time.Time) {
 		r := &replicas[(first+next)%len(replicas)]
 		isRunning := !r.Leaving && !r.Frozen && !r.Killed()
 		if isRunning && r.Node.Ready() {
-			d.ask(l, int(i%int64(len(l.users))), r, due)
+			d.sendRequest(l, int(i%int64(len(l.users))), r, due)
 			return
 		}
 	}
 }
 
-// ask sends a request of a user to a replica, and counts the answer.
-func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
+// sendRequest sends a request of a user to a replica, and counts the answer.
+func (d *Dashboard) sendRequest(l *load, user int, r *Replica, due time.Time) {
 	t := l.tally.Load()
 	asked := d.now()
 	decision, err := r.Node.Take(context.Background(), l.rule, l.users[user], 1)
@@ -136,11 +136,11 @@ func (d *Dashboard) ask(l *load, user int, r *Replica, due time.Time) {
 		l.allowed[r.Number].Add(1)
 		t.allowed.Add(1)
 		if decision.WouldDeny || decision.Path == bucket.PathOff {
-			t.guarantee.recordUnenforced()
+			t.overshootBound.recordUnenforced()
 		}
 		t.checker.Admit(user, int64(asked), int64(answered))
 		if decision.Degraded {
-			t.guarantee.recordDegraded(answered)
+			t.overshootBound.recordDegraded(answered)
 		}
 	default:
 		l.denied.Add(1)

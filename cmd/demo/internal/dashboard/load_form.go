@@ -24,7 +24,7 @@ const (
 	maxLimit = 1_000_000 // largest count or burst that the form accepts
 )
 
-func (f loadForm) plan() loadtest.Plan {
+func (f loadForm) loadtestPlan() loadtest.Plan {
 	return loadtest.Plan{Rate: f.Rate, Keys: f.Users, Duration: loadtest.MaxDuration}
 }
 
@@ -34,7 +34,7 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	if f.Users < 1 || f.Users > maxUsers {
 		return l, b, fmt.Errorf("users %d is not between 1 and %d", f.Users, maxUsers)
 	}
-	if err := f.plan().Check(func(field string) string { return field }); err != nil {
+	if err := f.loadtestPlan().Check(func(field string) string { return field }); err != nil {
 		return l, b, err
 	}
 	limits, err := bucket.ParseLimits(f.Limit)

@@ -14,49 +14,52 @@ func TestGuarantee(t *testing.T) {
 	const second = time.Second
 	for _, tt := range []struct {
 		name   string
-		happen func(*guarantee)
+		happen func(*overshootBound)
 		most   int64
 		reason string
 	}{
-		{"nothing", func(g *guarantee) {}, 0, ""},
-		{"a crash", func(g *guarantee) { g.recordCrash(5*second, 52, promise.CopyDelay) }, 52 - 40, "killed"},
-		{"a crash before a new standby had its copy", func(g *guarantee) { g.recordCrash(5*second, 52, 4*second) }, 52 - 10, "killed"},
-		{"a crash after a longer lag", func(g *guarantee) { g.recordCrash(5*second, 52, time.Minute) }, 52, "killed"},
-		{"a split that lasts", func(g *guarantee) { g.recordSplit(5 * second) }, 2 * (20 + 50), "split for 5.0 s"},
-		{"a split that has ended", func(g *guarantee) {
-			g.recordSplit(2 * second)
-			g.recordSplit(3 * second) // no effect
-			g.observe(4*second, 0, true)
-			g.recordHeal()
-			g.observe(4*second, 0, false)
-			g.observe(5*second, 0, true)
+		{"nothing", func(ob *overshootBound) {}, 0, ""},
+		{"a crash", func(ob *overshootBound) { ob.recordCrash(5*second, 52, promise.CopyDelay) }, 52 - 40, "killed"},
+		{"a crash before a new standby had its copy", func(ob *overshootBound) { ob.recordCrash(5*second, 52, 4*second) }, 52 - 10, "killed"},
+		{"a crash after a longer lag", func(ob *overshootBound) { ob.recordCrash(5*second, 52, time.Minute) }, 52, "killed"},
+		{"a split that lasts", func(ob *overshootBound) { ob.recordSplit(5 * second) }, 2 * (20 + 50), "split for 5.0 s"},
+		{"a split that has ended", func(ob *overshootBound) {
+			ob.recordSplit(2 * second)
+			ob.recordSplit(3 * second) // no effect
+			ob.observe(4*second, 0, true)
+			ob.recordHeal()
+			ob.observe(4*second, 0, false)
+			ob.observe(5*second, 0, true)
 		}, 2 * (20 + 30), "split for 3.0 s"},
-		{"two splits", func(g *guarantee) {
+		{"two splits", func(ob *overshootBound) {
 			for _, at := range []time.Duration{1, 4} {
-				g.recordSplit(at * second)
-				g.recordHeal()
-				g.observe((at+1)*second, 0, true)
+				ob.recordSplit(at * second)
+				ob.recordHeal()
+				ob.observe((at+1)*second, 0, true)
 			}
 		}, 2 * (40 + 20), "split for 2.0 s"},
-		{"a silent owner", func(g *guarantee) { g.recordTakeover(5 * second); g.observe(6*second, 0, true) }, 2 * (20 + 10), "silent for 1.0 s"},
-		{"a silent owner that has crashed", func(g *guarantee) { g.recordCrash(4*second, 33, promise.CopyDelay); g.recordTakeover(5 * second) }, 3, "killed"},
-		{"a silent owner on the other side of a split", func(g *guarantee) { g.recordSplit(10 * second); g.recordTakeover(10 * second) }, 2 * 20, "split"},
-		{"a degraded admission", func(g *guarantee) { g.recordDegraded(second) }, 1, "in its place"},
-		{"a standby after a crash", func(g *guarantee) { g.recordCrash(second, 3, promise.CopyDelay); g.recordDegraded(2 * second) }, 3 + 1, "in its place"},
-		{"two silences with more admissions than the table permits", func(g *guarantee) {
+		{"a silent owner", func(ob *overshootBound) { ob.recordTakeover(5 * second); ob.observe(6*second, 0, true) }, 2 * (20 + 10), "silent for 1.0 s"},
+		{"a silent owner that has crashed", func(ob *overshootBound) {
+			ob.recordCrash(4*second, 33, promise.CopyDelay)
+			ob.recordTakeover(5 * second)
+		}, 3, "killed"},
+		{"a silent owner on the other side of a split", func(ob *overshootBound) { ob.recordSplit(10 * second); ob.recordTakeover(10 * second) }, 2 * 20, "split"},
+		{"a degraded admission", func(ob *overshootBound) { ob.recordDegraded(second) }, 1, "in its place"},
+		{"a standby after a crash", func(ob *overshootBound) { ob.recordCrash(second, 3, promise.CopyDelay); ob.recordDegraded(2 * second) }, 3 + 1, "in its place"},
+		{"two silences with more admissions than the table permits", func(ob *overshootBound) {
 			for _, at := range []time.Duration{2, 3, 7} {
 				for range 100 {
-					g.recordDegraded(at * second)
+					ob.recordDegraded(at * second)
 				}
 			}
-		}, 2*(MaxNumber+10) + 2*MaxNumber, "in its place"},
+		}, 2*(MaxReplicaNumber+10) + 2*MaxReplicaNumber, "in its place"},
 	} {
-		g := newGuarantee(loadtest.Bound{Count: 10, Per: second, Burst: 20}, 2)
+		ob := newOvershootBound(loadtest.Bound{Count: 10, Per: second, Burst: 20}, 2)
 		for i := range int64(4) {
-			g.observe(time.Duration(i+1)*second, (i+1)*10, true)
+			ob.observe(time.Duration(i+1)*second, (i+1)*10, true)
 		}
-		tt.happen(g)
-		most, reasons := g.maxOvershoot(10 * second)
+		tt.happen(ob)
+		most, reasons := ob.maxOvershoot(10 * second)
 		if most != tt.most || !strings.Contains(strings.Join(reasons, "; "), tt.reason) || (most == 0) != (reasons == nil) {
 			t.Errorf("%s: at most %d, %q; want %d, %q", tt.name, most, reasons, tt.most, tt.reason)
 		}
@@ -67,19 +70,19 @@ func TestGuarantee(t *testing.T) {
 func TestGuaranteeGoesOn(t *testing.T) {
 	const second = time.Second
 	bound := loadtest.Bound{Count: 10, Per: second, Burst: 20}
-	last := newGuarantee(bound, 2)
+	last := newOvershootBound(bound, 2)
 	last.observe(second, 10, true)
 	last.recordCrash(2*second, 30, promise.CopyDelay)
-	g := newGuarantee(bound, 2)
-	g.inherit(last, 3*second)
-	g.recordTakeover(4 * second)
-	if most, reasons := g.maxOvershoot(5 * second); most != 0 || reasons != nil {
+	ob := newOvershootBound(bound, 2)
+	ob.inheritFaults(last, 3*second)
+	ob.recordTakeover(4 * second)
+	if most, reasons := ob.maxOvershoot(5 * second); most != 0 || reasons != nil {
 		t.Errorf("bound after a crash = %d, %q; want 0 and no reasons", most, reasons)
 	}
 	last.recordSplit(5 * second)
-	g = newGuarantee(bound, 2)
-	g.inherit(last, 8*second)
-	if most, _ := g.maxOvershoot(10 * second); most != 2*(20+20) {
+	ob = newOvershootBound(bound, 2)
+	ob.inheritFaults(last, 8*second)
+	if most, _ := ob.maxOvershoot(10 * second); most != 2*(20+20) {
 		t.Errorf("bound during a split = %d, want 80", most)
 	}
 }

@@ -14,9 +14,9 @@ type observation []replicaState
 // replicaState is the state of one replica.
 type replicaState struct {
 	Replica
-	metrics  cluster.Metrics
-	status   cluster.Status
-	assigned int // number of partitions that the replica should own
+	metrics            cluster.Metrics
+	status             cluster.Status
+	assignedPartitions int // number of partitions that the replica should own
 }
 
 func observe(replicas []Replica) (o observation) {
@@ -24,7 +24,7 @@ func observe(replicas []Replica) (o observation) {
 		one := replicaState{Replica: r, metrics: r.Node.Metrics(), status: r.Node.Status()}
 		for _, m := range one.status.Members {
 			if m.Self {
-				one.assigned = m.Partitions
+				one.assignedPartitions = m.Partitions
 			}
 		}
 		o = append(o, one)
@@ -32,9 +32,9 @@ func observe(replicas []Replica) (o observation) {
 	return o
 }
 
-// settled reports whether on each side of a split all replicas know each other, and every partition
+// hasConverged reports whether on each side of a split all replicas know each other, and every partition
 // has moved to its assigned owner.
-func (o observation) settled() bool {
+func (o observation) hasConverged() bool {
 	type side struct {
 		size, owned int
 		table       uint64
@@ -46,23 +46,23 @@ func (o observation) settled() bool {
 	}
 	for _, r := range o {
 		s := sides[r.Side]
-		if r.Leaving || r.status.Ownership.Owned != r.assigned || r.metrics.Members != s.size || r.status.TableHash != s.table || s.owned != ring.Partitions {
+		if r.Leaving || r.status.Ownership.Owned != r.assignedPartitions || r.metrics.Members != s.size || r.status.TableHash != s.table || s.owned != ring.Partitions {
 			return false
 		}
 	}
 	return true
 }
 
-// united reports whether all replicas are one cluster and settled.
-func (o observation) united() bool { return !o.isSplit() && o.settled() }
+// isOneCluster reports whether all replicas are one cluster and settled.
+func (o observation) isOneCluster() bool { return !o.isSplit() && o.hasConverged() }
 
 // isSplit reports whether the network is split.
 func (o observation) isSplit() bool {
 	return slices.ContainsFunc(o, func(r replicaState) bool { return r.Side > 0 })
 }
 
-// has reports whether a replica with the name exists.
-func (o observation) has(name string) bool {
+// hasReplica reports whether a replica with the name exists.
+func (o observation) hasReplica(name string) bool {
 	return slices.ContainsFunc(o, func(r replicaState) bool { return r.status.Name == name })
 }
 
@@ -83,9 +83,9 @@ func (o observation) hasTakeoverSince(last observation) bool {
 	return slices.ContainsFunc(o, func(r replicaState) bool { return r.status.Ownership.Forced > before[r.Node] })
 }
 
-// shareWithoutWait returns the fraction of a rule's decisions that were made without asking another
+// localDecisionShare returns the fraction of a rule's decisions that were made without asking another
 // replica. It ignores stopped and killed replicas.
-func (o observation) shareWithoutWait(rule string) float64 {
+func (o observation) localDecisionShare(rule string) float64 {
 	var all, alone int64
 	for _, r := range o {
 		for _, d := range r.metrics.Decisions {

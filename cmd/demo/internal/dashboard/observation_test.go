@@ -17,19 +17,19 @@ func settledCluster() (o observation) {
 			s.Members = append(s.Members, cluster.Member{Name: member, Self: member == name})
 		}
 		r := Replica{Node: new(cluster.Node), Number: i + 1}
-		o = append(o, replicaState{Replica: r, metrics: cluster.Metrics{Members: 3}, status: s, assigned: s.Ownership.Owned})
+		o = append(o, replicaState{Replica: r, metrics: cluster.Metrics{Members: 3}, status: s, assignedPartitions: s.Ownership.Owned})
 	}
 	return o
 }
 
 func TestSettled(t *testing.T) {
-	if o := settledCluster(); !o.settled() || !o.united() {
+	if o := settledCluster(); !o.hasConverged() || !o.isOneCluster() {
 		t.Error("settled() && united() = false, want true")
 	}
 	for name, change := range map[string]func(observation){
-		"a partition that has to come":  func(o observation) { o[0].assigned++ },
+		"a partition that has to come":  func(o observation) { o[0].assignedPartitions++ },
 		"a partition that has to leave": func(o observation) { o[0].status.Ownership.Owned++ },
-		"a partition without an owner":  func(o observation) { o[0].status.Ownership.Owned--; o[0].assigned-- },
+		"a partition without an owner":  func(o observation) { o[0].status.Ownership.Owned--; o[0].assignedPartitions-- },
 		"another table":                 func(o observation) { o[1].status.TableHash = 8 },
 		"an unknown member":             func(o observation) { o[1].metrics.Members = 2 },
 		"a leaving replica":             func(o observation) { o[2].Leaving = true },
@@ -37,7 +37,7 @@ func TestSettled(t *testing.T) {
 	} {
 		o := settledCluster()
 		change(o)
-		if o.settled() {
+		if o.hasConverged() {
 			t.Errorf("settled() with %s = true, want false", name)
 		}
 	}
@@ -45,11 +45,11 @@ func TestSettled(t *testing.T) {
 
 func TestSplitIsNotWhole(t *testing.T) {
 	o := settledCluster()
-	o[2].Side, o[2].metrics.Members, o[2].status.Ownership.Owned, o[2].assigned = 1, 1, 1024, 1024
+	o[2].Side, o[2].metrics.Members, o[2].status.Ownership.Owned, o[2].assignedPartitions = 1, 1, 1024, 1024
 	o[0].metrics.Members, o[1].metrics.Members = 2, 2
-	o[0].status.Ownership.Owned, o[0].assigned = 1024-341, 1024-341
-	if !o.settled() || !o.isSplit() || o.united() {
-		t.Errorf("settled: %v, split: %v, whole: %v", o.settled(), o.isSplit(), o.united())
+	o[0].status.Ownership.Owned, o[0].assignedPartitions = 1024-341, 1024-341
+	if !o.hasConverged() || !o.isSplit() || o.isOneCluster() {
+		t.Errorf("settled: %v, split: %v, whole: %v", o.hasConverged(), o.isSplit(), o.isOneCluster())
 	}
 }
 
@@ -67,9 +67,9 @@ func TestForced(t *testing.T) {
 }
 
 func TestEffects(t *testing.T) {
-	e := newEffects()
+	e := newPendingEffects()
 	e.expect(time.Second, "removed", func(o observation) bool { return !o.listsAsMember("replica-3") })
-	e.expect(time.Second, "never", func(o observation) bool { return o.has("replica-9") })
+	e.expect(time.Second, "never", func(o observation) bool { return o.hasReplica("replica-9") })
 	if got := e.takeCompleted(settledCluster(), 2*time.Second); got != nil {
 		t.Errorf("completed effects = %q, want none yet", got)
 	}

@@ -22,9 +22,9 @@ func TestSlackWidensTheBound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := l.tally.Load().guarantee
-		g.recordMembershipChange(promise.Facts{Starts: 1, Vanished: 1, Replicas: 2})
-		if most, _ := g.maxOvershoot(time.Second); l.rule.Slack() != tt.slack || l.bound.Burst != tt.burst || most != tt.afterCrash {
+		ob := l.tally.Load().overshootBound
+		ob.recordMembershipChange(promise.Facts{Starts: 1, Vanished: 1, Replicas: 2})
+		if most, _ := ob.maxOvershoot(time.Second); l.rule.Slack() != tt.slack || l.bound.Burst != tt.burst || most != tt.afterCrash {
 			t.Errorf("slack %d, burst %d, %d over after a crash; want %+v", l.rule.Slack(), l.bound.Burst, most, tt)
 		}
 	}
@@ -49,7 +49,7 @@ func TestShareWithoutWait(t *testing.T) {
 		replica(cluster.DecisionCount{Rule: "b", Path: bucket.PathStandby, Count: 5}),
 	}
 	for rule, want := range map[string]float64{"a": 0.75, "b": 0, "unused": 0} {
-		if got := o.shareWithoutWait(rule); got != want {
+		if got := o.localDecisionShare(rule); got != want {
 			t.Errorf("rule %s: %v, want %v", rule, got, want)
 		}
 	}

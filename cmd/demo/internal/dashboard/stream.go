@@ -52,7 +52,7 @@ func (d *Dashboard) stream(w http.ResponseWriter, r *http.Request) {
 	}
 	defer d.browsers.Add(-1)
 	d.ensureLoad()
-	s := sender{w: w, control: http.NewResponseController(w)}
+	s := eventWriter{w: w, control: http.NewResponseController(w)}
 	_ = s.control.SetReadDeadline(time.Time{}) // the stream may last forever
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
@@ -81,15 +81,15 @@ func (d *Dashboard) stream(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sender writes messages until an error occurs.
-type sender struct {
+// eventWriter writes messages until an error occurs.
+type eventWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 	err     error
 }
 
 // send writes a message. data must not contain line breaks.
-func (s *sender) send(name string, data []byte) {
+func (s *eventWriter) send(name string, data []byte) {
 	if s.err != nil {
 		return
 	}
@@ -98,7 +98,7 @@ func (s *sender) send(name string, data []byte) {
 	}
 }
 
-func (s *sender) flush() {
+func (s *eventWriter) flush() {
 	if s.err == nil {
 		s.err = s.control.Flush()
 	}

@@ -50,7 +50,7 @@ func (d *Dashboard) publish(o observation) {
 	l := d.load.Load()
 	s := update{Time: d.now().Milliseconds(), Replicas: d.statuses.refresh(o), Split: o.isSplit(), Load: l.status(o, d.now())}
 	if l.running() {
-		p := l.point(d.now(), s.Replicas)
+		p := l.chartPoint(d.now(), s.Replicas)
 		d.chart.add(p)
 		s.Point = &p
 	}
@@ -100,12 +100,12 @@ func (l *load) status(o observation, now time.Duration) loadStatus {
 	// Read the overshoot before its bound. In the other order, a request admitted in between could
 	// make the overshoot appear to exceed the bound.
 	over := t.checker.Over()
-	bound, reasons := t.guarantee.maxOvershoot(now)
+	bound, reasons := t.overshootBound.maxOvershoot(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.sustainedRate(),
 		Allowed: t.allowed.Load(),
 		Over:    over, Bound: bound, Reasons: reasons,
 		Median:      float64(t.latency.Quantile(500).Microseconds()) / 1000,
-		SlackTokens: l.rule.Slack(), NoWait: o.shareWithoutWait(l.rule.Name()),
+		SlackTokens: l.rule.Slack(), NoWait: o.localDecisionShare(l.rule.Name()),
 	}
 }
