@@ -7,9 +7,9 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/port"
 )
 
-// maxExpiryWarningPeriod is how long before a certificate expires the warnings begin. For a short-lived
-// certificate they begin when a quarter of its lifetime is left, so that automatic renewal comes
-// first.
+// maxExpiryWarningPeriod is how long before a certificate expires the warnings begin. For a
+// short-lived certificate they begin when a quarter of its lifetime is left, so that automatic
+// renewal comes first.
 const maxExpiryWarningPeriod = 14 * 24 * time.Hour
 
 // watchCertificate warns before the user's certificate expires.

@@ -162,8 +162,8 @@ func (e *environment) warnOfUnknown() {
 	}
 }
 
-// closestKnownName returns the known variable that differs least from name, or "" if all differ by more than
-// a typo.
+// closestKnownName returns the known variable that differs least from name, or "" if all differ by
+// more than a typo.
 func (e *environment) closestKnownName(name string) (near string) {
 	least := 3 // accept up to two edits, which covers two swapped letters
 	for _, known := range slices.Sorted(maps.Keys(e.known)) {

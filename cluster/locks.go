@@ -11,7 +11,7 @@ package cluster
 //	 7. transport.Peer.mu, membership.Membership.mu, membership.memberTable.mu; one at a time
 //	 8. clock.Timeline.mu              see below
 //	 9. store.shard.mu                 buckets; one shard at a time
-//	10. store.specTable.mu                 the limits of the buckets
+//	10. store.specTable.mu             the limits of the buckets
 //
 // After a step of the wall clock, Node.now takes lock 8 and then each shard's lock. So never read
 // the clock while holding locks 8 to 10.

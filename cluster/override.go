@@ -247,8 +247,8 @@ func encodeDigest(d store.Digest) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, d.Hi), d.Lo)
 }
 
-// awaitOverridesConfirmed waits until all members have the overrides of this replica, and returns how many
-// replicas have them.
+// awaitOverridesConfirmed waits until all members have the overrides of this replica, and returns
+// how many replicas have them.
 func (n *Node) awaitOverridesConfirmed(ctx context.Context) (replicas int) {
 	ctx, cancel := n.lag.WithTimeout(ctx, overrideConfirmTimeout)
 	defer cancel()

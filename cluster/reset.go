@@ -23,8 +23,8 @@ func (n *Node) Reset(ctx context.Context, rule *bucket.Rule, key string) error {
 		return err
 	}
 	// Also reset the bucket in which a middleware on any replica may count the key's final costs;
-	// see package spent. That bucket may have another owner. Ignore a failure: a stale count only
-	// keeps parallel logins from queueing.
+	// see package spent. That bucket may have another owner. Ignore a failure: with a stale count,
+	// the middleware only denies some parallel logins that it would otherwise have queued.
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	_, _ = n.sendChange(ctx, rule, spent.Key(key), store.Request{Op: store.Reset})

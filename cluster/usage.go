@@ -59,8 +59,8 @@ func (n *Node) Usage(ctx context.Context, rule *bucket.Rule, key string) (bucket
 	return usage, nil
 }
 
-// fetchLimitUsage returns the usage of a key under one limit or penalty of the rule. The request is routed
-// like a Peek, but without cached denials and without the failure policy.
+// fetchLimitUsage returns the usage of a key under one limit or penalty of the rule. The request is
+// routed like a Peek, but without cached denials and without the failure policy.
 func (n *Node) fetchLimitUsage(ctx context.Context, rule *bucket.Rule, digest store.Digest, limitIndex int) (u store.Usage, err error) {
 	defer n.recoverAsError(&err)
 	r, now := store.InspectRequest(opaque.Rule(rule).Compiled, digest, limitIndex), n.now()

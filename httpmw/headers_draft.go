@@ -99,8 +99,8 @@ func lowestRemainingLine(lines []string, d *bucket.Decision) int {
 	return nearest
 }
 
-// keepOnlyHeaderLine reduces each named header to its line i. Headers can have several lines because a
-// reverse proxy appends to existing ones.
+// keepOnlyHeaderLine reduces each named header to its line i. Headers can have several lines
+// because a reverse proxy appends to existing ones.
 func keepOnlyHeaderLine(h http.Header, i int, names ...string) {
 	for _, name := range names {
 		if lines := h.Values(name); len(lines) > 1 {

@@ -81,8 +81,8 @@ func (req *request) beginResponse(w http.ResponseWriter, status int) {
 	req.setHeaders(h, nil)
 }
 
-// mayReplaceResponse reports whether w may hold the response back, and send another at the deadline, as
-// http.TimeoutHandler does.
+// mayReplaceResponse reports whether w may hold the response back, and send another at the
+// deadline, as http.TimeoutHandler does.
 func (req *request) mayReplaceResponse(w http.ResponseWriter) bool {
 	if _, hasDeadline := req.Deadline(); !hasDeadline {
 		return false
@@ -174,8 +174,8 @@ func (req *request) setHeaders(h http.Header, denial *middleware.Denial) {
 	f.flush()
 }
 
-// copyBackPatternAndForm copies to r the fields that the handler set on inner. An outer logger needs the pattern,
-// and http.Server needs the multipart form to remove its temporary files.
+// copyBackPatternAndForm copies to r the fields that the handler set on inner. An outer logger
+// needs the pattern, and http.Server needs the multipart form to remove its temporary files.
 func copyBackPatternAndForm(r, inner *http.Request) {
 	if inner.Pattern != r.Pattern {
 		r.Pattern = inner.Pattern

@@ -183,8 +183,8 @@ func parsePairs(list, separator string) map[string]string {
 
 func isFromGitHub(r *http.Response) bool { return r.Header.Get("X-GitHub-Request-Id") != "" }
 
-// isGitHubSecondaryLimit reports whether r is a refusal under GitHub's secondary rate limit, rather than
-// for a missing permission. It reads the start of the body, and puts it back for the caller.
+// isGitHubSecondaryLimit reports whether r is a refusal under GitHub's secondary rate limit, rather
+// than for a missing permission. It reads the start of the body, and puts it back for the caller.
 func isGitHubSecondaryLimit(r *http.Response) bool {
 	looksLikeGitHub := isFromGitHub(r) || r.Header.Get("X-RateLimit-Remaining") != ""
 	if !looksLikeGitHub || r.Body == nil {

@@ -56,8 +56,8 @@ type pairAnswers struct {
 
 	mu    sync.Mutex
 	pages []*[pageSize]cachedAnswer // each page is allocated on first use
-	// maxEvictedRefundCounter is the highest counter of a refund request whose answer was evicted. Refunds
-	// that arrived in a report are ignored.
+	// maxEvictedRefundCounter is the highest counter of a refund request whose answer was evicted.
+	// Refunds that arrived in a report are ignored.
 	maxEvictedRefundCounter uint64
 }
 

@@ -134,7 +134,8 @@ func verboseFlag(fs *flag.FlagSet) *bool {
 	return fs.Bool("v", false, "write a log to standard error")
 }
 
-// parseFlags parses a command line. It prints help to stdout, and returns errors without printing them.
+// parseFlags parses a command line. It prints help to stdout, and returns errors without printing
+// them.
 func parseFlags(fs *flag.FlagSet, args []string, stdout io.Writer, usage string) error {
 	fs.SetOutput(io.Discard)
 	fs.Usage = func() {}

@@ -56,8 +56,8 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	return f, err
 }
 
-// parseTryRule parses text into a rule that is named after its limits, so that different limits for one
-// key use different buckets.
+// parseTryRule parses text into a rule that is named after its limits, so that different limits for
+// one key use different buckets.
 func parseTryRule(text string) (*bucket.Rule, error) {
 	const prefix = "/try"
 	r, err := bucket.ParseRule(prefix, text)

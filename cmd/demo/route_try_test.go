@@ -165,7 +165,7 @@ func TestTryRule(t *testing.T) {
 	t.Parallel()
 	r, err := parseTryRule(" 10/60 seconds ,5 PER hour")
 	if err != nil || r.Name() != "/try 10 per 1 minute; 5 per 1 hour" {
-		t.Errorf("tryRule() = %v, %v; want the name /try 10 per 1 minute; 5 per 1 hour", r, err)
+		t.Errorf("parseTryRule() = %v, %v; want the name /try 10 per 1 minute; 5 per 1 hour", r, err)
 	}
 	var long strings.Builder
 	for i := range 7 {
@@ -174,7 +174,7 @@ func TestTryRule(t *testing.T) {
 	one, err1 := parseTryRule(long.String() + "1/hour")
 	two, err2 := parseTryRule(long.String() + "2/hour")
 	if err1 != nil || err2 != nil || one.Name() == two.Name() {
-		t.Errorf("tryRule(two long texts) = %v, %v and %v, %v; want different names", one, err1, two, err2)
+		t.Errorf("parseTryRule(two long texts) = %v, %v and %v, %v; want different names", one, err1, two, err2)
 	}
 }
 

@@ -76,8 +76,9 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 	return a.proposeOverride(ctx, form, "Block "+s.description, s, cluster.OverrideInfo{Block: true, By: operator})
 }
 
-// proposeOverride fills in o from the form and the scope, and returns a proposal to create that override.
-// question is the start of the confirmation prompt, to which propose appends " until <date>?".
+// proposeOverride fills in o from the form and the scope, and returns a proposal to create that
+// override. question is the start of the confirmation prompt, to which propose appends " until
+// <date>?".
 func (a *admin) proposeOverride(ctx context.Context, form url.Values, question string, s scope, o cluster.OverrideInfo) (p proposal, err error) {
 	o.Rule, o.Digest, o.Note = s.name, s.digest, noteOf(form)
 	if o.Until, err = parseUntil(form.Get("until"), time.Now()); err != nil {
@@ -156,7 +157,8 @@ func (a *admin) endOverride(ctx context.Context, form url.Values, operator strin
 	}, nil
 }
 
-// overridesEndedSince returns the overrides that were in force in the earlier list and have ended since.
+// overridesEndedSince returns the overrides that were in force in the earlier list and have ended
+// since.
 func (a *admin) overridesEndedSince(earlier []cluster.OverrideInfo) []cluster.OverrideInfo {
 	wasInForce := map[string]bool{}
 	for _, o := range earlier {
@@ -165,8 +167,8 @@ func (a *admin) overridesEndedSince(earlier []cluster.OverrideInfo) []cluster.Ov
 	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.OverrideInfo) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
 }
 
-// parseLimitChange parses the new limits in a form. They come from the limit field, or from the page's
-// count and burst fields.
+// parseLimitChange parses the new limits in a form. They come from the limit field, or from the
+// page's count and burst fields.
 func parseLimitChange(form url.Values) (change bucket.Change, err error) {
 	if text := form.Get("limit"); text != "" {
 		if change, err = bucket.ParseChange(text); err != nil {

@@ -108,8 +108,8 @@ func markPlans(found []finding) {
 	}
 }
 
-// inspectBucket returns the state of a bucket, and the decision that a request for the given number of
-// tokens would get.
+// inspectBucket returns the state of a bucket, and the decision that a request for the given number
+// of tokens would get.
 func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (finding, error) {
 	f := finding{Rule: t.Rule.FullName(), Text: t.Rule.Text(), Key: t.Key, ForEverybody: t.isSharedByAll, name: t.Rule.Name()}
 	for _, o := range a.overridesOf(t.Rule, a.digest(t.Bucket)) {

@@ -64,8 +64,8 @@ func (a *admin) fetchTopKeys(ctx context.Context, n int) []topKeys {
 	return all
 }
 
-// fetchQuotaUsage returns a key's usage under its quota, the limit with the longest period. It returns
-// nil if the usage can't be read.
+// fetchQuotaUsage returns a key's usage under its quota, the limit with the longest period. It
+// returns nil if the usage can't be read.
 func (a *admin) fetchQuotaUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
 	if k.Truncated {
 		return nil

@@ -41,7 +41,8 @@ func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	return nil
 }
 
-// checkNameSegment returns an error if one key[=value] segment of a rule name can never match an entry.
+// checkNameSegment returns an error if one key[=value] segment of a rule name can never match an
+// entry.
 func checkNameSegment(key, value string, hasValue bool) error {
 	switch {
 	case key == "":

@@ -14,8 +14,8 @@ import (
 // because the key may be a long credential, such as a JWT.
 const maxAuthKeySize = 8 << 10
 
-// forwardAuth tells a proxy whether a request may pass. It doesn't use httpmw's denial responses, because
-// those have status 200 for gRPC clients, and a proxy would let such a request pass.
+// forwardAuth tells a proxy whether a request may pass. It doesn't use httpmw's denial responses,
+// because those have status 200 for gRPC clients, and a proxy would let such a request pass.
 func (a *api) forwardAuth(w http.ResponseWriter, r *http.Request) error {
 	rule, err := a.rule(r.PathValue("rule"))
 	if err != nil {

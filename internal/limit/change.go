@@ -175,14 +175,15 @@ func (b Bucket) Merge(other Bucket, t Time) Bucket {
 	return b
 }
 
-// isAtLeastAsLoose reports whether p has at least the capacity and the rate of q, and can have a debt.
+// isAtLeastAsLoose reports whether p has at least the capacity and the rate of q, and can have a
+// debt.
 func (p *Part) isAtLeastAsLoose(q *Part) bool {
 	rate := func(s Spec) float64 { return float64(s.Count) / float64(s.Per) }
 	return p.CanOwe() && p.Spec.Burst >= q.Spec.Burst && rate(p.Spec) >= rate(q.Spec)
 }
 
-// IsAtLeastAsLoose reports whether r has the same limits as former, each with at least the former capacity
-// and rate, and whether all can have a debt. Penalties don't matter.
+// IsAtLeastAsLoose reports whether r has the same limits as former, each with at least the former
+// capacity and rate, and whether all can have a debt. Penalties don't matter.
 func (r *Rule) IsAtLeastAsLoose(former *Rule) bool {
 	limits, formerLimits := r.Parts[:len(r.Parts)-r.Penalties], former.Parts[:len(former.Parts)-former.Penalties]
 	if len(limits) != len(formerLimits) {

@@ -60,9 +60,10 @@ func (p *Part) Take(s State, n int64, t Time) (next State, wait int64) {
 	return p.Charge(s, n, t), 0
 }
 
-// WaitLowerBound derives a lower bound for a denied request's wait from the denial of a larger request.
-// more is the difference in tokens, and wait is the larger request's wait at t, in nanoseconds. The
-// bucket must lack the tokens for both requests at t. The result is 0 if no bound follows.
+// WaitLowerBound derives a lower bound for a denied request's wait from the denial of a larger
+// request. more is the difference in tokens, and wait is the larger request's wait at t, in
+// nanoseconds. The bucket must lack the tokens for both requests at t. The result is 0 if no bound
+// follows.
 func (p *Part) WaitLowerBound(more, wait int64, t Time) int64 {
 	window, isFixed := p.Algorithm.(*fixedWindow)
 	switch {

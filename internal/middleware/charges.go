@@ -26,8 +26,8 @@ const (
 	// InAdvance is the cost of work that is yet to be done. It is charged only if all limits allow
 	// the request.
 	InAdvance CostTiming = iota
-	// KnownLater is a cost that isn't known yet. The request passes if a token is left, and is charged
-	// nothing.
+	// KnownLater is a cost that isn't known yet. The request passes if a token is left, and is
+	// charged nothing.
 	KnownLater
 	// Incurred is the cost of work already done. It is always charged, and the decision is a denial
 	// if the charge leaves a debt. A negative cost returns tokens, and is never denied.

@@ -28,8 +28,8 @@ func (k keyBuckets) at(i int) *bucket {
 	return &k.penalties[i-len(k.limits)]
 }
 
-// readBuckets returns the buckets of a key. They are appended to buf, which lets the caller keep them on
-// its stack.
+// readBuckets returns the buckets of a key. They are appended to buf, which lets the caller keep
+// them on its stack.
 func (s *Store) readBuckets(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) keyBuckets {
 	for i := range rule.Parts {
 		part := &rule.Parts[i]

@@ -29,8 +29,8 @@ func (m *Membership) Unreplaced() []string {
 	return slices.DeleteFunc(m.Lost(), func(address string) bool { return replaced[address] })
 }
 
-// replacedAddresses reports, for the address of each former member, whether a current member joined after
-// the former one was declared dead. It ignores replicas with AskOnly.
+// replacedAddresses reports, for the address of each former member, whether a current member joined
+// after the former one was declared dead. It ignores replicas with AskOnly.
 func (t *memberTable) replacedAddresses() map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,8 +15,8 @@ var (
 	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
-// classifyJoinError maps the error of a join to one of the reasons above. It matches the error's text,
-// because memberlist doesn't wrap errors.
+// classifyJoinError maps the error of a join to one of the reasons above. It matches the error's
+// text, because memberlist doesn't wrap errors.
 func classifyJoinError(err error) error {
 	says := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {

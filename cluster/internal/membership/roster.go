@@ -97,8 +97,8 @@ type Roster struct {
 	hasLostMembers bool                            // Membership.Lost wasn't empty when the roster was built
 }
 
-// newestPerName returns the newest incarnation of each name, sorted by name. Gossip will soon report the
-// end of the older incarnations.
+// newestPerName returns the newest incarnation of each name, sorted by name. Gossip will soon
+// report the end of the older incarnations.
 func newestPerName(alive []*Member) (members []*Member) {
 	byName := map[string]*Member{}
 	for _, m := range alive {

@@ -57,8 +57,8 @@ func (t *Table) untilNextExpiry() (pause time.Duration, ok bool) {
 	return pause, ok
 }
 
-// markCallsInFlight returns the members that are out of date and have no call in flight, and marks them as
-// being called. Each member gets a separate call, so a silent member delays no other.
+// markCallsInFlight returns the members that are out of date and have no call in flight, and marks
+// them as being called. Each member gets a separate call, so a silent member delays no other.
 func (t *Table) markCallsInFlight(members []replica.Incarnation) (due []replica.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,7 +104,8 @@ func (t *Table) Version() uint64 {
 	return t.version
 }
 
-// CountConfirmed returns how many of the members have confirmed a version of the table, or a later one.
+// CountConfirmed returns how many of the members have confirmed a version of the table, or a later
+// one.
 func (t *Table) CountConfirmed(members []replica.Incarnation, version uint64) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -147,8 +147,8 @@ func (o *Ownership) Run(ctx context.Context) {
 	o.moveLoop(ctx)
 }
 
-// PartitionArrived returns a channel that is closed when this replica next acquires a partition, or resumes
-// after a pause. Get the channel before checking the Store, or a wakeup may be missed.
+// PartitionArrived returns a channel that is closed when this replica next acquires a partition, or
+// resumes after a pause. Get the channel before checking the Store, or a wakeup may be missed.
 func (o *Ownership) PartitionArrived() <-chan struct{} { return o.arrival.Load().(chan struct{}) }
 
 func (o *Ownership) announceArrival() { close(o.arrival.Swap(make(chan struct{})).(chan struct{})) }

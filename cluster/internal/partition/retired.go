@@ -71,8 +71,8 @@ func (p *partition) dropRetired() {
 	}
 }
 
-// updateBestRetired keeps c if it is the latest retired copy that the running claim has found. c may be
-// nil.
+// updateBestRetired keeps c if it is the latest retired copy that the running claim has found. c
+// may be nil.
 func (p *partition) updateBestRetired(c *sibling) {
 	if c == nil {
 		return

@@ -127,7 +127,7 @@ func TestDatagramsOfKnownReplicas(t *testing.T) {
 			b.updateRemote(other, func(r *remote) { r.lastHello = time.Now() })
 		}
 		if _, err := b.openDatagram(a.sealFor(3, nil)); err != errInvalidDatagram {
-			t.Errorf("openDatagram(for another member) = %v, want errStranger", err)
+			t.Errorf("openDatagram(for another member) = %v, want errInvalidDatagram", err)
 		}
 		time.Sleep(maxConnAge)
 		if _, err := b.openDatagram(a.sealFor(2, nil)); err != nil {
@@ -135,7 +135,7 @@ func TestDatagramsOfKnownReplicas(t *testing.T) {
 		}
 		time.Sleep(maxDatagramAge + time.Second)
 		if _, err := b.openDatagram(a.sealFor(2, nil)); err != errInvalidDatagram {
-			t.Errorf("openDatagram() without a new connection = %v, want errStranger", err)
+			t.Errorf("openDatagram() without a new connection = %v, want errInvalidDatagram", err)
 		}
 	})
 }

@@ -333,10 +333,10 @@ func TestGossipStreamsAreLimited(t *testing.T) {
 			return io.Copy(io.Discard, accepted)
 		}
 		if read, err := send(compressedMsgType, 100); read != 0 || !errors.Is(err, errInvalidGossip) {
-			t.Errorf("reading a compressed stream = %d bytes, %v; want 0, errGossip", read, err)
+			t.Errorf("reading a compressed stream = %d bytes, %v; want 0, errInvalidGossip", read, err)
 		}
 		if read, err := send(1, 2*maxGossipBytes); read > maxGossipBytes || !errors.Is(err, errInvalidGossip) {
-			t.Errorf("reading an oversized stream = %d bytes, %v; want at most maxGossipBytes, errGossip", read, err)
+			t.Errorf("reading an oversized stream = %d bytes, %v; want at most maxGossipBytes, errInvalidGossip", read, err)
 		}
 		if read, err := send(1, maxGossipBytes-1); read != maxGossipBytes || !errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "timeout") {
 			t.Errorf("reading the longest valid stream = %d bytes, %v; want maxGossipBytes and a timeout", read, err)

@@ -16,8 +16,8 @@ import (
 const (
 	maxKeyBytes = 256 // longer keys are truncated
 	maxTopRules = 64
-	// trackedPerListedKey is how many keys a ranking tracks for each key that it lists. A higher value
-	// makes the counts more accurate.
+	// trackedPerListedKey is how many keys a ranking tracks for each key that it lists. A higher
+	// value makes the counts more accurate.
 	trackedPerListedKey = 10
 )
 

@@ -32,8 +32,8 @@ func observe(replicas []Replica) (o observation) {
 	return o
 }
 
-// hasConverged reports whether on each side of a split all replicas know each other, and every partition
-// has moved to its assigned owner.
+// hasConverged reports whether on each side of a split all replicas know each other, and every
+// partition has moved to its assigned owner.
 func (o observation) hasConverged() bool {
 	type side struct {
 		size, owned int
