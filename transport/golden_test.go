@@ -38,7 +38,7 @@ func TestGoldenRequests(t *testing.T) {
 
 	r := requestReader{asker: 1, receiver: 2}
 	if err := r.readHeader(golden.Same(t, "requests.v1.bin", *frame.buf)); err != nil || r.sentAt != sent || r.remaining != len(calls) {
-		t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.remaining, r.sentAt, len(calls), sent)
+		t.Fatalf("readHeader() = %v with %d requests sent at %d, want %d sent at %d", err, r.remaining, r.sentAt, len(calls), int64(sent))
 	}
 	for i, want := range calls {
 		var got Exchange
