@@ -15,6 +15,11 @@ import (
 // is in trouble.
 func TestLeave(t *testing.T) {
 	sim.Long(t)
+	// Close may wait for the silent member in three of its steps.
+	const maxClose = 4*time.Second + // for it to confirm the copies: 3 s, and the backoff of the last poll
+		time.Second + // for its view
+		time.Second + // for it to take the retired copies, if it happens to be chosen
+		1200*time.Millisecond // the time of a healthy Close
 	for _, tt := range []struct {
 		name    string
 		trouble func(s *sim.Cluster, silent *sim.Replica)
@@ -41,10 +46,8 @@ func TestLeave(t *testing.T) {
 					if err := r.Close(); err != nil {
 						s.Errorf("%s: Close: %v", r.Name(), err)
 					}
-					// The leaver waits 3 s for the silent owner of its copies, and 1 s for its
-					// view.
-					if took := time.Since(began); took > 6*time.Second {
-						s.Errorf("%s: Close took %v, want at most 6s", r.Name(), took)
+					if took := time.Since(began); took > maxClose {
+						s.Errorf("%s: Close took %v, want at most %v", r.Name(), took, maxClose)
 					}
 					if r.Log.Has("level=WARN msg=\"left") || r.Log.Has("has taken the name") {
 						s.Errorf("%s logs a fault:\n%s", r.Name(), r.Log)
