@@ -39,7 +39,7 @@ const (
 	// pairs together can grow by maxExtraCells answers, or 16 MB.
 	maxAnswersPerPair, maxExtraCells = 1 << 15, 1 << 18
 
-	// maxPairs bounds the pairs of replicas in an AnswerCache, and so its memory, to 128 MB.
+	// maxPairs bounds the pairs of replicas in an AnswerCache. Their initial cells total 128 MB.
 	maxPairs = 1024
 	// MaxReportDelay is how long after a decision a report about the same request is expected.
 	// Older answers don't move with their partition, and may be evicted.
@@ -213,7 +213,7 @@ func (a *AnswerCache) Cancel(id ID, partition int, tokens, kept int64, now clock
 	if known.counter == id.Counter {
 		charged, delay := known.answer.charged()
 		charge = limit.Receipt{Tokens: charged, Age: now.Sub(known.decidedAt.Add(delay)), IsTurn: delay > 0}
-		// Mark the age as inexact if a standby admitted the request: known.decided is then only
+		// Mark the age as inexact if a standby admitted the request: known.decidedAt is then only
 		// when its report arrived. Taken as exact, that time could put the refund into the wrong
 		// window.
 		charge.HasMoved = known.answer.isDegraded()

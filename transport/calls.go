@@ -25,8 +25,9 @@ const (
 	callHeaderBytes = 3 // version, kind of the frame, kind of the call
 	maxCallFrame    = envelopeBytes + callHeaderBytes + maxCallBytes
 
-	// The connection for calls closes after callsIdleTimeout without use. Dialing it may take up to
-	// callsDialTimeout, even if the call gives up sooner.
+	// The connection for calls closes after callsIdleTimeout without use, unless
+	// PeerConfig.IsDistant is set. Dialing it may take up to callsDialTimeout, even if the call
+	// gives up sooner.
 	callsIdleTimeout = time.Minute
 	callsDialTimeout = 3 * time.Second
 	// A connection on which no call was answered for callsSilenceTimeout is reopened.

@@ -112,8 +112,7 @@ func (r *replica) closeServer(ctx context.Context) error {
 	return errors.Join(r.server.close(ctx), r.closeAtlas())
 }
 
-// closeNode leaves the cluster. It ignores the error, which the node logs itself. An error is
-// expected when all replicas stop at once, because none is left to take over the partitions.
+// closeNode leaves the cluster. It ignores the error, which the node logs itself.
 func (r *replica) closeNode(ctx context.Context) { _ = r.node.Close() }
 
 // cutOff simulates kill -9: the node's sockets close at once, so no peer receives a leave message.

@@ -21,7 +21,7 @@ const (
 )
 
 // recentPeriod is how long the page keeps reporting degraded or unenforced decisions as a current
-// problem after the last such decision.
+// problem after the last such decision. A long episode is reported for longer; see isOngoing.
 const recentPeriod = 10 * time.Second
 
 // maxSchedulingDelay is the delay above which the page reports overload. It exceeds the usual

@@ -135,8 +135,8 @@ func (a *admin) targets(ctx context.Context, form url.Values) (found []target, e
 		return nil, err
 	}
 	derived, deriveErr := a.deriveTargets(ctx, form)
-	// The generic "key" field is tried with every key function, so some may reject it. Fail here
-	// only if the form doesn't use that field.
+	// The generic "key" field is tried with every key function that has one input, so some may
+	// reject it. Fail here only if the form doesn't use that field.
 	if deriveErr != nil && form.Get("key") == "" {
 		return nil, deriveErr
 	}

@@ -19,8 +19,9 @@ type admission struct {
 	undo        func() // refunds the charges; nil unless the request was admitted
 }
 
-// admit decides the descriptors as the middleware does: it charges all of them or none. finish is
-// called when that work ends, which may be after admit returns.
+// admit decides the descriptors as the middleware does: it charges all of them or none, except that
+// costs already incurred stay charged. finish is called when that work ends, which may be after
+// admit returns.
 //
 // Halfway to Envoy's deadline, admit also peeks at each key separately, and returns the first
 // denial. Otherwise one silent owner could delay the response past the deadline, and Envoy would

@@ -24,8 +24,8 @@ func canonicalValue(key, value string) string {
 	case hasWord(key, "host", "authority", "domain"):
 		return middleware.HeaderKey("Host", value)
 	case hasAuthScheme(value):
-		// Count all malformed credentials under the one key "Basic", because Envoy's protocol can't
-		// reject a client's request as malformed.
+		// Count all malformed Basic credentials under the one key "Basic", because Envoy's protocol
+		// can't reject a client's request as malformed.
 		return cmp.Or(middleware.HeaderKey("Authorization", value), "Basic")
 	}
 	return middleware.HeaderKey(key, value)

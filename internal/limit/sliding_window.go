@@ -61,8 +61,8 @@ func (w *slidingWindow) Used(s State, t Time) int64 {
 	return p.current + p.previous - mulDivCeil(p.previous, p.elapsed, w.Per)
 }
 
-// Convert implements Algorithm. It keeps the start of the current window, so after a conversion to
-// an aligned limit, the windows may stay unaligned until the bucket is full.
+// Convert implements Algorithm. Where possible, it keeps the start of the current window, so after
+// a conversion to an aligned limit, the windows may stay unaligned until the bucket is full.
 func (w *slidingWindow) Convert(s State, from *Part, t Time) State {
 	old, ok := from.Algorithm.(*slidingWindow)
 	if !ok || old.Aligned && old.Per != w.Per {

@@ -125,8 +125,8 @@ func (req *Request[R]) chargeIrrevocably(p *Part[R]) (bucket.Decision, error) {
 }
 
 // creditTokens gives tokens back for a part with a negative cost. If that fails, it returns a
-// degraded admission rather than an error: the node retries the credit by itself, and an error
-// would fail the whole request.
+// degraded admission rather than an error, which would fail the whole request. The credit may then
+// be lost, because the node tries it only once.
 func (req *Request[R]) creditTokens(p *Part[R]) bucket.Decision {
 	d, err := req.service.limiter.Adjust(req.Context, p.Rule, p.Key, p.estimatedCost)
 	if err != nil {

@@ -25,8 +25,8 @@ func (req *Request[R]) mayReorder() bool {
 	return hasSeveral && !slices.ContainsFunc(req.Parts, isPenalty)
 }
 
-// recordDenials remembers which parts were denied for lack of tokens, so that the client's next
-// request checks those parts first.
+// recordDenials remembers which parts were denied, so that the client's next request checks them
+// first. It skips parts with Wait or a concurrency limit.
 func (req *Request[R]) recordDenials() {
 	if !req.mayReorder() {
 		return

@@ -36,7 +36,8 @@ func (j *journal) add(id Digest, sh *shard) {
 func (sh *shard) journal(partition int) *journal { return &sh.journals[partition/shardCount] }
 
 // CopySaved passes a snapshot of every partition in a shard to the callback each. The copy omits
-// limits shorter than Config.SnapshotMinPeriod, and is valid until the callback returns.
+// limits that refill in less than Config.SnapshotMinPeriod, and is valid until the callback
+// returns.
 func (s *Store) CopySaved(shard int, now clock.Instant, each func(partition int, copy []byte)) {
 	c := &s.buffers
 	c.mu.Lock()

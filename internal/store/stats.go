@@ -24,7 +24,7 @@ type Stats struct {
 	MaxBytes int   // Config.MaxBytes
 	Overflow int64 // requests that were decided by shared buckets
 	Owed     int64 // tokens that were charged although the bucket lacked them
-	Forgiven int64 // tokens that other replicas reported, but ChargeLate waived
+	Forgiven int64 // tokens admitted without the owner that ChargeLate waived
 	// Lost counts the received buckets that were dropped for lack of memory. If their sender
 	// crashes, their usage is forgotten.
 	Lost int64

@@ -64,8 +64,8 @@ func (k keyBuckets) tryLimit(b *bucket, tokens int64, maxWait time.Duration, t l
 	}
 	current := b.before.ConvertedTo(b.part, t)
 	if !current.HasLimit(b.part) {
-		// The limit was changed, and the bucket still refills under the old one. Deny the request,
-		// because a queue that never empties would keep the old rate in force.
+		// The limit was changed, and the bucket still has its old rate or capacity. Deny the
+		// request, because a queue that never empties would keep the old limit in force.
 		return 0, wait
 	}
 	_, turn := b.part.Take(current.State, tokens, t)

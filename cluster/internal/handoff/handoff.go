@@ -85,7 +85,7 @@ const (
 	Claim                       // the sender wants to own a partition without an owner
 	Query                       // a former owner asks whether the receiver is now the owner
 	Accepted                    // answers Transfer: the receiver owns the partition
-	Rejected                    // answers Transfer: the receiver refuses it, and any repetition of it
+	Rejected                    // answers Transfer: refused, and no repetition can make the receiver the owner
 	Forgotten                   // answers Transfer: the receiver can't know whether it accepted the transfer earlier
 	Consent                     // answers Claim: granted; comes with the receiver's copy of the buckets
 	OwnedHere                   // answers Claim and Query: the receiver is the owner

@@ -47,8 +47,7 @@ type Config struct {
 	// Call sends a payload to HandleCall of a member, and returns the answer. It must not keep the
 	// payload. The timeout grows if either replica is overloaded.
 	Call func(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error)
-	// SilentSince returns the time of a silent member's last sign of life, or 0 if the member isn't
-	// silent.
+	// SilentSince returns when a member's current silence began, or 0 if the member isn't silent.
 	SilentSince func(replica.Incarnation) clock.Instant
 	// HasStayedMember asks the members whether this replica has been a member without interruption.
 	HasStayedMember func() bool

@@ -39,7 +39,7 @@ func (p *Port) newGossipConn(c *conn, timeout time.Duration) *gossipConn {
 	return &gossipConn{conn: c, minTimeout: timeout, stop: context.AfterFunc(p.ctx, func() { _ = c.Close() })}
 }
 
-// SetDeadline sets the deadline to t, or to c.timeout from now if that is later.
+// SetDeadline sets the deadline to t, or to c.minTimeout from now if that is later.
 func (c *gossipConn) SetDeadline(t time.Time) error {
 	return c.conn.SetDeadline(time.Now().Add(max(time.Until(t), c.minTimeout)))
 }

@@ -163,8 +163,8 @@ func (t *Table) pushGrants(k *key, to replica.Incarnation) {
 
 // deliverAnswer sends an answer, retrying until it arrives, and returns the reply. Retries are needed
 // because an owner that has just joined may not know the receiver yet, which would leave the slot
-// idle. deliver gives up after renewalInterval, because the receiver's next renewal makes the owner
-// grant the slot again.
+// idle. deliverAnswer gives up after renewalInterval, because the receiver's next renewal makes the
+// owner grant the slot again.
 func (t *Table) deliverAnswer(to replica.Incarnation, a answer) []slotCounts {
 	began := t.Now()
 	for t.Now().Sub(began) < renewalInterval && !t.hasStopped() {

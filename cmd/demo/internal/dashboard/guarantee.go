@@ -77,8 +77,9 @@ func (ob *overshootBound) maxSilenceOvershoot() int64 {
 	return min(ob.silence.admitted, ob.boundFor(promise.SilentOwner, ob.silence.to-ob.silence.from))
 }
 
-// inheritFaults copies an ongoing split and the time of the latest crash from last, because these
-// faults can still cause overshoot after the page's counters are reset.
+// inheritFaults copies an ongoing split from last, because it can still cause overshoot after the
+// page's counters are reset. It also copies the time of the latest crash, so that the takeover
+// isn't mistaken for a split.
 func (ob *overshootBound) inheritFaults(last *overshootBound, now time.Duration) {
 	last.mu.Lock()
 	defer last.mu.Unlock()

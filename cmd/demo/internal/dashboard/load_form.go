@@ -28,8 +28,8 @@ func (f loadForm) loadtestPlan() loadtest.Plan {
 	return loadtest.Plan{Rate: f.Rate, Keys: f.Users, Duration: loadtest.MaxDuration}
 }
 
-// parse validates the form. It returns the limit, and the same limit as a loadtest.Bound. An error
-// begins with the name of the invalid field.
+// parse validates the form. It returns the limit, and the bound that its admissions must not
+// exceed. An error begins with the name of the invalid field.
 func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	if f.Users < 1 || f.Users > maxUsers {
 		return l, b, fmt.Errorf("users %d is not between 1 and %d", f.Users, maxUsers)
