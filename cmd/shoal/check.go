@@ -48,7 +48,7 @@ func printRule(w io.Writer, rule *bucket.Rule) {
 		}
 	}
 	if _, concurrent := rule.Concurrent(); concurrent {
-		fmt.Fprintln(w, "  warning: only Go services can use a concurrency limit; the sidecar answers with an error")
+		fmt.Fprintln(w, "  warning: only Go services and -proxy can use a concurrency limit; /auth and the JSON API answer with an error")
 	}
 	for _, l := range rule.Limits() {
 		if l.Algorithm == bucket.LeakyBucket && l.Count > 0 {

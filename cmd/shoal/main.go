@@ -1,12 +1,14 @@
 // Shoal is a sidecar that provides Shoal's rate limits to proxies and to applications that aren't
-// written in Go. Run one beside each replica of the proxy; the sidecars form a cluster with each
-// other, and with Go services that have the same settings.
+// written in Go. Run one beside each instance of the application; the sidecars form a cluster with
+// each other, and with Go services that have the same settings.
 //
+//	shoal -rules rules.yaml -upstream http://127.0.0.1:3000 -proxy 127.0.0.1:7479=api
 //	shoal -rules rules.yaml -no-token
 //	shoal check rules.yaml
 //
-// It serves package httpapi, Envoy's rate limit protocol, health checks, metrics and the admin
-// page, by default only on loopback. See docs/sidecar.md.
+// It is a reverse proxy for the application. It also serves package httpapi, Envoy's rate limit
+// protocol, health checks, metrics and the admin page, by default only on loopback. See
+// docs/sidecar.md.
 package main
 
 import (
@@ -77,6 +79,8 @@ type options struct {
 	noToken, showVersion                 bool
 	hosts                                []string
 	hops                                 int
+	upstream                             string // host:port of the application
+	proxies                              []proxyPort
 }
 
 func parseOptions(args []string, stderr io.Writer) (options, error) {
@@ -96,7 +100,13 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 		o.hosts = append(o.hosts, name)
 		return nil
 	})
-	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For")
+	upstream := flags.String("upstream", "", "the `URL` of the application behind -proxy, such as http://127.0.0.1:3000")
+	var proxies []string
+	flags.Func("proxy", "`address=rules`: listen there, and pass the requests that the rules allow to -upstream, as in 127.0.0.1:7479=api,plan/header/X-User; may be repeated", func(text string) error {
+		proxies = append(proxies, text)
+		return nil
+	})
+	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For; 0 if clients connect directly to -proxy")
 	flags.BoolVar(&o.showVersion, "version", false, "print the version and exit")
 	if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
 		return o, err
@@ -113,7 +123,9 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	if o.showVersion {
 		return o, nil
 	}
-	return o, o.check()
+	var proxyErr error
+	o.upstream, o.proxies, proxyErr = parseProxyFlags(*upstream, proxies)
+	return o, errors.Join(o.check(*upstream != "" || len(proxies) > 0), proxyErr)
 }
 
 // takeEnv reads and unsets an environment variable, so that cluster.ConfigFromEnv doesn't warn that
@@ -123,7 +135,11 @@ func takeEnv(name string) credential.Secret {
 	return credential.New(os.Getenv(name))
 }
 
-func (o options) check() error {
+// servesAPI reports whether the user has chosen how callers of the HTTP API are authorized.
+func (o options) servesAPI() bool { return o.noToken || !o.token.IsZero() }
+
+// check returns all errors in the options. wantsProxy says that -upstream or -proxy is set.
+func (o options) check(wantsProxy bool) error {
 	var errs []error
 	if o.rulesFile == "" {
 		errs = append(errs, errors.New("no rules file; use -rules FILE"))
@@ -131,6 +147,7 @@ func (o options) check() error {
 	switch err := o.token.Check(); {
 	case o.noToken && !o.token.IsZero():
 		errs = append(errs, errors.New("both SHOAL_API_TOKEN and -no-token are set; choose one"))
+	case wantsProxy && !o.servesAPI(): // the API is off
 	case !o.noToken && err != nil:
 		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN %w, or use -no-token", err))
 	}
@@ -143,8 +160,11 @@ func (o options) check() error {
 	if o.apiAddress == "" || o.opsAddress == "" { // the empty address would mean all interfaces
 		errs = append(errs, errors.New("-listen or -ops is empty; use an address such as 127.0.0.1:7480"))
 	}
-	if o.hops < 1 || o.hops > 16 {
-		errs = append(errs, fmt.Errorf("-hops is %d; it must be from 1 to 16", o.hops))
+	if o.hops < 0 || o.hops > 16 {
+		errs = append(errs, fmt.Errorf("-hops is %d; it must be from 1 to 16, or 0 if clients connect directly to -proxy", o.hops))
+	}
+	if o.hops == 0 && !wantsProxy {
+		errs = append(errs, errors.New("-hops is 0, but only a proxy can ask /auth; remove -hops, or add -upstream and -proxy"))
 	}
 	return errors.Join(errs...)
 }

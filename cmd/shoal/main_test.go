@@ -210,7 +210,7 @@ func TestCommandsOfTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := regexp.MustCompile(`(?m)^shoal (.*)$`).FindAllStringSubmatch(string(page), -1)
+	commands := regexp.MustCompile(`(?m)^(?:SHOAL_\S+ )*shoal ([^#\n]*)`).FindAllStringSubmatch(string(page), -1)
 	if len(commands) == 0 {
 		t.Error("the page has no commands")
 	}
@@ -229,6 +229,7 @@ func TestCommandsOfTheDocs(t *testing.T) {
 }
 
 func TestCommandLine(t *testing.T) {
+	const app = "http://127.0.0.1:3000"
 	good, bad := rulesOfTheDocs(t), write(t, "rules:\n  api: 10/fortnight\n")
 	for _, tt := range []struct {
 		args        []string
@@ -258,6 +259,16 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"-no-token", "-rules", bad}, "", "rules.yaml:2:"},
 		{[]string{"-no-token", "-rules", good, "-listen", ""}, "", "-listen or -ops is empty"},
 		{[]string{"-no-token", "-rules", good, "-listen", "127.0.0.1:0", "-ops", "7481"}, "", "-ops: listen tcp"},
+		{[]string{"-no-token", "-rules", good, "-hops", "17"}, "", "-hops is 17"},
+		{[]string{"-rules", good, "-upstream", app}, "", "-upstream needs an address"},
+		{[]string{"-rules", good, "-proxy", ":0=api"}, "", "-proxy needs the application's URL"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0"}, "", "needs an address and a rule"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", "=api"}, "", "needs an address and a rule"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", "8080=api"}, "", "needs an address and a rule"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api,"}, "", `-proxy has the invalid rule ""`},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api/header/"}, "", "-proxy has the invalid header name"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api/header/X User"}, "", "-proxy has the invalid header name"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-proxy", ":0=edge%2Ftenant,api@gold"}, "", `-proxy names the rule "api@gold"`},
 	} {
 		out := new(output)
 		err := run(t.Context(), tt.args, out, out)

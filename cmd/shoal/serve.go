@@ -46,6 +46,13 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 		return err
 	}
 	defer file.Close()
+	var missingRules error
+	for _, port := range o.proxies {
+		missingRules = errors.Join(missingRules, port.checkRules(file.Set()))
+	}
+	if missingRules != nil {
+		return missingRules
+	}
 	defer reloadOnHangup(file, log)()
 	config.RulesError = file.Err
 	node, err := cluster.Start(ctx, config)
@@ -87,26 +94,29 @@ func reloadOnHangup(file *rules.File, log *slog.Logger) (stop func()) {
 type server struct {
 	flag, address  string
 	maxConnections int
-	serve          func(net.Listener) error
+	serve          func(net.Listener) error // keeps at most maxConnections open
 	stop           func(context.Context)
 }
 
 func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) ([]server, error) {
-	api, err := httpapi.New(node, httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken, Hosts: o.hosts, Hops: o.hops, Log: log})
-	if err != nil {
-		return nil, err
+	// Together, the servers use at most 11/16 of the process's file descriptor limit. The rest is
+	// left for the cluster.
+	servers := proxyServers(node, file, o, log)
+	if o.servesAPI() {
+		api, err := httpapi.New(node, httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken, Hosts: o.hosts, Hops: o.hops, Log: log})
+		if err != nil {
+			return nil, err
+		}
+		servers = append(servers, httpServer("listen", o.apiAddress, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)))
+	} else {
+		log.Info("the HTTP API is off; to serve it at -listen, set SHOAL_API_TOKEN or -no-token")
 	}
 	registry := prometheus.NewRegistry()
 	operations, err := operationsHandler(node, file, registry, o.adminPassword, log)
 	if err != nil {
 		return nil, err
 	}
-	// Together, the servers use less than half of the process's file descriptor limit. The rest is
-	// left for the cluster.
-	servers := []server{
-		httpServer("listen", o.apiAddress, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
-		httpServer("ops", o.opsAddress, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)),
-	}
+	servers = append(servers, httpServer("ops", o.opsAddress, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)))
 	if o.envoyAddress == "" {
 		return servers, nil
 	}
@@ -146,22 +156,22 @@ func operationsHandler(node *cluster.Node, file *rules.File, registry *prometheu
 }
 
 func httpServer(flag, address string, connections int, s *http.Server) server {
-	return server{flag, address, connections, s.Serve, func(ctx context.Context) {
+	serve := func(l net.Listener) error { return s.Serve(bounded.Listener(l, connections)) }
+	return server{flag, address, connections, serve, stopHTTP(s)}
+}
+
+// stopHTTP returns a function that lets the requests of s finish, and cuts them off when ctx ends.
+func stopHTTP(s *http.Server) func(ctx context.Context) {
+	return func(ctx context.Context) {
 		if s.Shutdown(ctx) != nil {
 			_ = s.Close()
 		}
-	}}
+	}
 }
 
 // runServers serves until ctx ends or a server fails, and then stops all servers.
 func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
-	defer func() {
-		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
-		defer cancel()
-		for _, s := range servers {
-			s.stop(drain)
-		}
-	}()
+	defer stopServers(context.WithoutCancel(ctx), servers)
 	failed := make(chan error, len(servers))
 	for _, s := range servers {
 		listener, err := net.Listen("tcp", s.address)
@@ -169,7 +179,7 @@ func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 			return fmt.Errorf("-%s: %w", s.flag, err)
 		}
 		log.Info("listening", s.flag, listener.Addr().String(), "max_connections", s.maxConnections)
-		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(bounded.Listener(listener, s.maxConnections))) }()
+		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(listener)) }()
 	}
 	select {
 	case <-ctx.Done():
@@ -177,4 +187,27 @@ func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 	case err := <-failed:
 		return err
 	}
+}
+
+// stopServers drains the servers for at most drainTimeout. The HTTP API stays open until the proxy
+// ports have drained, because the application may call it to finish its requests.
+func stopServers(ctx context.Context, servers []server) {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	var proxies, others sync.WaitGroup
+	for _, s := range servers { // the proxy ports come first
+		switch s.flag {
+		case "proxy":
+			proxies.Go(func() { s.stop(ctx) })
+		case "listen":
+			others.Go(func() {
+				proxies.Wait()
+				s.stop(ctx)
+			})
+		default:
+			others.Go(func() { s.stop(ctx) })
+		}
+	}
+	proxies.Wait()
+	others.Wait()
 }

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"slices"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/bounded"
+	"github.com/shoal-dev/shoal/internal/middleware"
+)
+
+// proxyServers returns a server for each -proxy flag. They pass allowed requests to the application.
+func proxyServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) (servers []server) {
+	// Each connection of a client needs a second file descriptor, for the application.
+	connections := make(connLimit, bounded.MaxConnections(16384, 8))
+	app := newUpstream(o.upstream, o.hops > 0, cap(connections), log)
+	for _, port := range o.proxies {
+		p := &proxy{port: port, file: file, upstream: app, log: bounded.Log(log)}
+		p.limited = p.newLimits(node, o.hops, log).Wrap(http.HandlerFunc(p.forward))
+		s := bounded.HTTPServer(whenReady(node, p), log)
+		s.ReadHeaderTimeout, s.ReadTimeout = s.ReadTimeout, 0 // an upload may take any time
+		s.DisableGeneralOptionsHandler = true                 // the application answers "OPTIONS *"
+		servers = append(servers, server{"proxy", port.address, cap(connections), connections.serve(s), stopHTTP(s)})
+	}
+	return servers
+}
+
+// proxy is the handler of one -proxy port.
+type proxy struct {
+	port     proxyPort
+	file     *rules.File
+	upstream *upstream
+	limited  http.Handler // charges a request, and calls forward if it is allowed
+	log      *slog.Logger
+}
+
+// ruleSetKey is the context key of the *rules.Set that was current when a request arrived.
+type ruleSetKey struct{}
+
+// ServeHTTP refuses requests while a rule is missing, because a missing rule must not mean that
+// there is no limit. The request keeps the checked rules, so a reload can't remove one afterwards.
+func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	set := p.file.Set()
+	if err := p.port.checkRules(set); err != nil {
+		p.log.Error("the proxy refuses all requests, because a reload has removed its rule", "error", err)
+		http.Error(w, "the rate limiter lacks a rule; see its log", http.StatusServiceUnavailable)
+		return
+	}
+	p.limited.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleSetKey{}, set)))
+}
+
+// ruleOf returns the rule that applies to a request that has passed through proxy.ServeHTTP.
+func (p proxyRule) ruleOf(r *http.Request) *bucket.Rule {
+	rule, _ := r.Context().Value(ruleSetKey{}).(*rules.Set).Rule(p.name)
+	return rule
+}
+
+// forward passes an allowed request to the application.
+func (p *proxy) forward(w http.ResponseWriter, r *http.Request) {
+	holdsSlot := slices.ContainsFunc(p.port.rules, func(rule proxyRule) bool {
+		_, isConcurrent := rule.ruleOf(r).Concurrent()
+		return isConcurrent
+	})
+	p.upstream.forward(w, r, holdsSlot)
+}
+
+// newLimits returns the middleware for the port's rules. It derives the same keys as /auth, but
+// from the request's own host and method.
+func (p *proxy) newLimits(node *cluster.Node, hops int, log *slog.Logger) *httpmw.Limits {
+	var address httpmw.Key
+	if hops == 0 {
+		address = showOnAdminPage(node, httpmw.ClientIP())
+	} else {
+		address = requireForwardedFor(showOnAdminPage(node, httpmw.TrustHops(hops)))
+	}
+	limits := httpmw.New(node, address, httpmw.Log(log))
+	for _, rule := range p.port.rules {
+		key := address
+		if rule.header != "" {
+			key = withPreflightKey(showOnAdminPage(node, httpmw.Header(rule.header)), address)
+		}
+		limits = limits.RuleBy(rule.ruleOf, key)
+	}
+	return limits
+}
+
+// showOnAdminPage gives key a field on the admin page, and returns key. The page discovers key
+// functions through limits, and can't look inside the functions that wrap them.
+func showOnAdminPage(node *cluster.Node, key httpmw.Key) httpmw.Key {
+	httpmw.New(node, key).RuleBy(func(*http.Request) *bucket.Rule { return nil })
+	return key
+}
+
+// requireForwardedFor makes key fail if the front proxy doesn't set X-Forwarded-For. Otherwise that
+// mistake wouldn't show: honest clients would share a bucket, and a forger would have no limit.
+func requireForwardedFor(key httpmw.Key) httpmw.Key {
+	missing := middleware.NoKeyError("header X-Forwarded-For missing; set it in the proxy before Shoal, or use -hops 0 if clients connect directly")
+	return httpmw.KeyFunc(func(r *http.Request) (string, error) {
+		if r.Header.Get("X-Forwarded-For") == "" {
+			return "", missing
+		}
+		return key.Key(r)
+	})
+}
+
+// withPreflightKey counts by header, but falls back to address for a CORS preflight, in which
+// browsers omit the header.
+func withPreflightKey(header, address httpmw.Key) httpmw.Key {
+	return httpmw.KeyFunc(func(r *http.Request) (string, error) {
+		key, err := header.Key(r)
+		if err != nil && middleware.IsPreflight(r.Method, r.Header) {
+			return address.Key(r)
+		}
+		return key, err
+	})
+}
