@@ -210,7 +210,7 @@ func TestCommandsOfTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := regexp.MustCompile(`(?m)^(?:SHOAL_\S+ )*shoal ([^#\n]*)`).FindAllStringSubmatch(string(page), -1)
+	commands := regexp.MustCompile(`(?m)^shoal (.*)$`).FindAllStringSubmatch(string(page), -1)
 	if len(commands) == 0 {
 		t.Error("the page has no commands")
 	}
@@ -235,7 +235,7 @@ func TestCommandLine(t *testing.T) {
 		args        []string
 		output, err string
 	}{
-		{[]string{"check", good}, "api: 100 per 1 minute\n", ""},
+		{[]string{"check", good}, "api: 5 per 1 minute\n", ""},
 		{[]string{"check", write(t, "rules: {exports: 2 concurrent}")}, "warning: only Go services", ""},
 		{[]string{"check", write(t, "rules: {api: 10000/month}")}, "it admits 20000 in its first period", ""},
 		{[]string{"check", write(t, "rules: {api: 9/month calendar; 9/hour; 9/day burst 2, b: 1/second}")}, "burst 2\nb: ", ""},

@@ -1,5 +1,5 @@
 // Package httpapi lets other programs share the limits of a Go service over HTTP: proxies such as
-// nginx, Caddy and Traefik, and applications in any language.
+// Caddy and Traefik, and applications in any language.
 //
 //	api, err := httpapi.New(node, httpapi.Options{
 //		Rule:  file.Rule, // of a rules.File, or httpapi.Rules(rule1, rule2)

@@ -62,6 +62,13 @@ func write(t *testing.T, dir, name, text string) (path string) {
 // result of a graceful exit. The output is shown if the test fails.
 func start(t *testing.T, dir string, env []string, args ...string) (stop func() error) {
 	t.Helper()
+	signal := startWithSignals(t, dir, env, args...)
+	return func() error { return signal(syscall.SIGTERM) }
+}
+
+// startWithSignals is like start, but stop takes the signal to send.
+func startWithSignals(t *testing.T, dir string, env []string, args ...string) (stop func(os.Signal) error) {
+	t.Helper()
 	output, err := os.CreateTemp(dir, "output")
 	must(t, err)
 	command := exec.Command(args[0], args[1:]...)
@@ -79,8 +86,8 @@ func start(t *testing.T, dir string, env []string, args ...string) (stop func() 
 			t.Logf("%s:\n%s", args[0], text)
 		}
 	})
-	return func() error {
-		must(t, command.Process.Signal(syscall.SIGTERM))
+	return func(signal os.Signal) error {
+		must(t, command.Process.Signal(signal))
 		return command.Wait()
 	}
 }

@@ -24,15 +24,8 @@ type proxy struct {
 	command func(t *testing.T, dir string, hasLogin bool, fill func(language string, index int) string) []string
 }
 
-var proxies = []proxy{{"nginx", nginx}, {"Caddy", caddy}, {"Traefik", traefik}}
-
-func nginx(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
-	config := fill("nginx", 0)
-	if hasLogin {
-		config += fill("nginx", 1)
-	}
-	return nginxCommand(t, dir, config)
-}
+// proxies are those that use forward authentication.
+var proxies = []proxy{{"Caddy", caddy}, {"Traefik", traefik}}
 
 // nginxCommand takes the content of the block http.
 func nginxCommand(t *testing.T, dir, servers string) []string {
@@ -131,14 +124,21 @@ func TestProxiesShareALimit(t *testing.T) {
 	defer replica.Close()
 
 	urls, sidecars, stops := []string{replica.URL + "/"}, []string{}, []func() error{}
-	for _, p := range proxies {
-		api, operations := program.FreeAddress(t), program.FreeAddress(t)
+	startSidecar := func(args ...string) {
+		operations := program.FreeAddress(t)
 		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=127.0.0.1:0", "SHOAL_SEEDS=" + seed, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
-		stops = append(stops, start(t, dir, env, shoal, "-rules", rules, "-no-token", "-listen", api, "-ops", operations))
+		stops = append(stops, start(t, dir, env, append([]string{shoal, "-rules", rules, "-ops", operations}, args...)...))
 		awaitReady(t, operations)
+	}
+	for _, p := range proxies {
+		api := program.FreeAddress(t)
+		startSidecar("-no-token", "-listen", api)
 		sidecars = append(sidecars, api)
 		urls = append(urls, p.start(t, false, "127.0.0.1:7480", api, "127.0.0.1:3000", app.Listener.Addr().String()))
 	}
+	port := program.FreeAddress(t)
+	startSidecar("-upstream", app.URL, "-proxy", port+"=api")
+	urls = append(urls, startNginx(t, "server { listen 127.0.0.1:8080; location / {\n"+snippet(t, "proxies.md", "nginx", 0)+"} }", "127.0.0.1:7479", port))
 	program.AwaitTrue(t, "four members", func() bool { return len(node.Status().Members) == 4 })
 
 	for i := range 40 {
@@ -172,12 +172,27 @@ func TestProxiesShareALimit(t *testing.T) {
 	}
 }
 
-// startAlone starts a standalone sidecar with the rule api, and returns its address.
-func startAlone(t *testing.T, shoal, rule string) string {
-	dir, api, operations := t.TempDir(), program.FreeAddress(t), program.FreeAddress(t)
-	start(t, dir, nil, shoal, "-rules", write(t, dir, "rules.yaml", "rules: {api: "+rule+"}"), "-no-token", "-listen", api, "-ops", operations)
+// standalone is a sidecar without a cluster, which has the rule api.
+type standalone struct {
+	api, proxy string // addresses
+}
+
+// startAlone starts a standalone sidecar before the application at the URL upstream.
+func startAlone(t *testing.T, rule, upstream string) standalone {
+	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3)
+	s, operations := standalone{addresses[0], addresses[1]}, addresses[2]
+	start(t, dir, nil, buildSidecar(t), "-rules", write(t, dir, "rules.yaml", "rules: {api: "+rule+"}"), "-no-token", "-host", "shop.example",
+		"-listen", s.api, "-ops", operations, "-upstream", upstream, "-proxy", s.proxy+"=api")
 	awaitReady(t, operations)
-	return api
+	return s
+}
+
+// reset gives this test's address all its tokens back.
+func (s standalone) reset(t *testing.T) {
+	t.Helper()
+	if status := do(t, "POST", "http://"+s.api+"/reset", `{"rule": "api", "key": "127.0.0.1"}`, "Content-Type", "application/json"); status >= 300 {
+		t.Fatalf("status of /reset = %d, want success", status)
+	}
 }
 
 // A client that names X-Forwarded-For in Connection doesn't get the bucket of the load balancer,
@@ -186,7 +201,7 @@ func TestCaddyBehindALoadBalancer(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer app.Close()
 	const order = "order forward_auth before basic_auth"
-	url := proxy{"Caddy", caddy}.start(t, false, "127.0.0.1:7480", startAlone(t, buildSidecar(t), "1/hour"), "127.0.0.1:3000", app.Listener.Addr().String(),
+	url := proxy{"Caddy", caddy}.start(t, false, "127.0.0.1:7480", startAlone(t, "1/hour", app.URL).api, "127.0.0.1:3000", app.Listener.Addr().String(),
 		order, order+"\nservers {\ntrusted_proxies static 127.0.0.1/32\ntrusted_proxies_strict\n}")
 	got := []int{
 		do(t, "GET", url, "", "X-Forwarded-For", "203.0.113.1"),

@@ -4,7 +4,6 @@ package sidecar
 
 import (
 	"bufio"
-	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -15,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -31,6 +29,7 @@ var visits = []visit{
 	{name: "a page", line: "GET /page?a=1&b=%20", status: 200},
 	{name: "HEAD", line: "HEAD /page", status: 200},
 	{name: "an escaped path", line: "GET /a%20b/c%2Bd", status: 200},
+	{name: "an unusual path and query", line: "GET /a/b%2Fc/?a=1;b=2", status: 200},
 	{name: "a route like Shoal's", line: "GET /auth/api", status: 200},
 	{name: "a redirect", line: "GET /old", status: 302},
 	{name: "an error of the site", line: "GET /error", status: 500},
@@ -57,27 +56,25 @@ var visits = []visit{
 func TestSitesWithAndWithoutTheSnippet(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(application))
 	defer app.Close()
+	sidecar := startAlone(t, "3/day", app.URL)
 	for name, configure := range map[string]siteCommand{"nginx": nginxSite, "Caddy": caddySite, "Traefik": traefikSite} {
 		t.Run(name, func(t *testing.T) {
-			rule := bucket.MustRule("api", "3/day")
-			a := startAPI(t, rule)
-			reset := func() { must(t, a.node.Reset(t.Context(), rule, "127.0.0.1")) }
 			open := func(hasLimit bool) string {
-				addresses := []string{"127.0.0.1:7480", a.address, "127.0.0.1:3000", program.FreeAddress(t), "127.0.0.1:3001", app.Listener.Addr().String()}
+				addresses := []string{"127.0.0.1:7480", sidecar.api, "127.0.0.1:7479", sidecar.proxy, "127.0.0.1:3000", app.Listener.Addr().String()}
 				url := startProxy(t, addresses, func(dir string, replace func(string) string) []string { return configure(t, dir, hasLimit, replace) })
 				ask(t, "GET", url, "203.0.113.1")
 				return url
 			}
 			plain, limited := open(false), open(true)
 			for _, v := range visits {
-				reset()
+				sidecar.reset(t)
 				t.Run(v.name, func(t *testing.T) {
 					if without, with := v.observe(t, plain), v.observe(t, limited); with != without {
 						t.Errorf("\nwithout: %.1000s\nwith:    %.1000s", without, with)
 					}
 				})
 			}
-			reset()
+			sidecar.reset(t)
 			if got := count(30, func(int) int { return do(t, "GET", limited, "") }); got != "map[200:3 429:27]" {
 				t.Errorf("status counts under 3/day = %s, want map[200:3 429:27]", got)
 			}
@@ -110,7 +107,7 @@ func application(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	r.Header.Set("X-Forwarded-Proto", cmp.Or(r.Header.Get("X-Forwarded-Proto"), "http"))
+	r.Header.Del("Connection") // it describes only the last hop
 	fmt.Fprintln(w, r.Method, r.Host, r.RequestURI, size, r.Header)
 }
 
@@ -130,8 +127,9 @@ func (v visit) observe(t *testing.T, url string) string {
 		t.Errorf("status %d, want %d", response.StatusCode, v.status)
 	}
 	line, _ := bufio.NewReader(response.Body).ReadString('\n')
-	response.Header.Del("Date")
-	response.Header.Del("Connection")
+	for _, name := range []string{"Date", "Connection", "RateLimit", "RateLimit-Policy"} {
+		response.Header.Del(name)
+	}
 	// The two sites have different ports, and a redirect may be relative.
 	return strings.NewReplacer("http://shop.example:"+port, "", port, "PORT").Replace(fmt.Sprint(response.StatusCode, response.Header, line))
 }
@@ -155,8 +153,7 @@ func snippetBefore(t *testing.T, language string, index int, example string) str
 func nginxSite(t *testing.T, dir string, hasLimit bool, replace func(string) string) []string {
 	site := readSite(t, "nginx.conf")
 	if hasLimit {
-		site = strings.Replace(site, "server {\n    listen 127.0.0.1:8080;", snippetBefore(t, "nginx", 1, "auth_basic"), 1)
-		site += snippet(t, "proxies.md", "nginx", 0)
+		site = throughSidecar(t, site)
 	}
 	return nginxCommand(t, dir, replace(site))
 }

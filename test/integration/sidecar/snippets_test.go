@@ -27,11 +27,7 @@ func startSite(t *testing.T, p proxy, hasLogin bool, replacements ...string) sit
 	t.Cleanup(app.Close)
 	s := site{rule: bucket.MustRule("api", "3/day")}
 	s.api = startAPI(t, s.rule)
-	behindLimit := app.Listener.Addr().String()
-	if hasLogin && p.name == "nginx" {
-		behindLimit = program.FreeAddress(t)
-	}
-	s.url = p.start(t, hasLogin, append(replacements, "127.0.0.1:7480", s.address, "127.0.0.1:3000", behindLimit, "127.0.0.1:3001", app.Listener.Addr().String())...)
+	s.url = p.start(t, hasLogin, append(replacements, "127.0.0.1:7480", s.address, "127.0.0.1:3000", app.Listener.Addr().String())...)
 	ask(t, "GET", s.url, "203.0.113.1")
 	s.reset(t)
 	return s
@@ -61,22 +57,31 @@ func TestSitesWithALogin(t *testing.T) {
 	}
 }
 
-func TestOtherLogins(t *testing.T) {
-	const basic = `auth_basic "Shop";`
-	t.Run("nginx with auth_request", func(t *testing.T) {
-		startSite(t, proxies[0], true, basic, `auth_request /_login;
-			location = /_login { if ($http_authorization = "Basic YW5uOnJpZ2h0") { return 204; } return 401; }`).checkLogin(t)
-	})
-	t.Run("nginx with satisfy any", func(t *testing.T) {
-		// The client of the test has the address of the first server, so that one tells the second
-		// another.
-		s := startSite(t, proxies[0], true, basic, basic+"satisfy any; allow 127.0.0.1; deny all;",
-			"$proxy_add_x_forwarded_for", "203.0.113.7")
-		s.checkLogin(t)
-	})
-	t.Run("Caddy without route", func(t *testing.T) {
-		startSite(t, proxies[1], false, "\timport limit\n", "\tbasic_auth {\n\t\tann {env.PASSWORD_HASH}\n\t}\n\timport limit\n").checkLogin(t)
-	})
+// Caddy sorts directives by their kind and their matchers. The limit runs before every login, and
+// switches none off.
+func TestOtherLoginsOfCaddy(t *testing.T) {
+	login := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "right" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer login.Close()
+	const basicAuth = "\tbasic_auth {\n\t\tann {env.PASSWORD_HASH}\n\t}\n"
+	forwardAuth := func(matcher string) string {
+		return "forward_auth " + matcher + " " + login.Listener.Addr().String() + " {\nuri /\n}\n"
+	}
+	for name, directives := range map[string]string{
+		"a handle block":  basicAuth + "handle /api/* {\nrespond 200\n}\n",
+		"no matcher":      forwardAuth(""),
+		"a path matcher":  forwardAuth("/api/*"),
+		"a named matcher": "@private not path /public/*\n" + forwardAuth("@private"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startSite(t, proxy{"Caddy", caddy}, true, basicAuth, directives)
+			s.url += "api/orders"
+			s.checkLogin(t)
+		})
+	}
 }
 
 func TestLimitsByHeader(t *testing.T) {

@@ -16,17 +16,14 @@ import (
 const longestDecision = 10 * time.Second
 
 // Each caller of the docs waits for an overloaded sidecar, and gives up on a frozen or dead one.
-// Only a dead one lets requests pass, and only if nginx was told to fail open.
 func TestSidecarInTrouble(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(app.Close)
 	a := startAPI(t, bucket.MustRule("api", "0/day"))
 	addresses := []string{"127.0.0.1:7480", a.address, "127.0.0.1:3000", app.Listener.Addr().String()}
-	const failsOpen, location = "nginx that fails open", "location = /_shoal {"
 	urls := map[string]string{
 		"Flask":   "http://" + startFlask(t, a.env()) + "/",
 		"Express": "http://" + startExpress(t, a.env()) + "/",
-		failsOpen: proxies[0].start(t, false, append(addresses, location, snippet(t, "proxies.md", "nginx", 2)+location+"error_page 502 = @shoal_down;")...),
 	}
 	for _, p := range proxies {
 		urls[p.name] = p.start(t, false, addresses...)
@@ -35,24 +32,24 @@ func TestSidecarInTrouble(t *testing.T) {
 		ask(t, "GET", url, "203.0.113.1")
 	}
 
-	check := func(state string, isRight func(caller string, status int) bool) {
+	check := func(state string, isRight func(status int) bool) {
 		var callers sync.WaitGroup
 		for caller, url := range urls {
 			callers.Go(func() {
 				began := time.Now()
 				status := do(t, "GET", url, "")
 				t.Logf("%s, %s: %d after %v", state, caller, status, time.Since(began).Round(time.Millisecond))
-				if !isRight(caller, status) {
+				if !isRight(status) {
 					t.Errorf("%s: status %d while the sidecar is %s", caller, status, state)
 				}
 			})
 		}
 		callers.Wait()
 	}
-	isError := func(_ string, status int) bool { return status >= 500 }
+	isError := func(status int) bool { return status >= 500 }
 
 	a.trouble.Store(func() { time.Sleep(longestDecision) })
-	check("overloaded", func(_ string, status int) bool { return status == http.StatusTooManyRequests })
+	check("overloaded", func(status int) bool { return status == http.StatusTooManyRequests })
 
 	a.trouble.Store(func() { panic(http.ErrAbortHandler) })
 	check("shedding connections", isError)
@@ -66,10 +63,5 @@ func TestSidecarInTrouble(t *testing.T) {
 	close(thaw)
 
 	a.server.Close()
-	check("dead", func(caller string, status int) bool {
-		if caller == failsOpen {
-			return status == http.StatusOK
-		}
-		return isError(caller, status)
-	})
+	check("dead", isError)
 }

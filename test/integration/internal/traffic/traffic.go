@@ -173,12 +173,15 @@ func (tr *Traffic) ask(key int) judge.Request {
 func (tr *Traffic) SwitchTo(base string) { tr.base = base }
 
 // SidecarHasMembers reports whether the metrics of a sidecar show a cluster of n members.
-func SidecarHasMembers(url string, n int) bool {
+func SidecarHasMembers(url string, n int) bool { return SidecarHasGauge(url, "shoal_members", n) }
+
+// SidecarHasGauge reports whether the named metric of a sidecar has the value n.
+func SidecarHasGauge(url, name string, n int) bool {
 	response, err := Client().Get(url + "/metrics")
 	if err != nil {
 		return false
 	}
 	defer response.Body.Close()
-	gauge := regexp.MustCompile(fmt.Sprintf(`(?m)^shoal_members\{.*\} %d$`, n))
+	gauge := regexp.MustCompile(fmt.Sprintf(`(?m)^%s\{.*\} %d$`, name, n))
 	return gauge.MatchReader(bufio.NewReader(response.Body))
 }

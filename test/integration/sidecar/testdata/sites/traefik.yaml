@@ -8,4 +8,4 @@ http:
     all: {rule: PathPrefix(`/`), priority: 1000, middlewares: [headers, moved], service: site}
     private: {rule: Path(`/private`), priority: 2000, middlewares: [headers, login], service: site}
   services:
-    site: {loadBalancer: {servers: [{url: "http://127.0.0.1:3001"}]}}
+    site: {loadBalancer: {servers: [{url: "http://127.0.0.1:3000"}]}}
