@@ -1,5 +1,4 @@
-# Three nginx pods that share their limits through sidecars, for Kubernetes 1.30 or later.
-# See docs/sidecar.md.
+# Three pods of an application, each behind a sidecar, for Kubernetes 1.30 or later. See docs/sidecar.md.
 # Replace the image "shoal" below with that of a release, or with your build of Dockerfile.sidecar. Then:
 #
 #   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
@@ -15,90 +14,6 @@ data:
   rules.yaml: |
     rules:
       api: 100/day fixed
-  # The rate-limiting server block comes from docs/proxies.md.
-  nginx.conf: |
-    daemon off;
-    pid /tmp/nginx.pid;
-    events {}
-    http {
-        access_log off;
-        client_body_temp_path /tmp/body;
-        proxy_temp_path /tmp/proxy;
-        fastcgi_temp_path /tmp/fastcgi;
-        uwsgi_temp_path /tmp/uwsgi;
-        scgi_temp_path /tmp/scgi;
-
-        # Replace this server with your site.
-        server {
-            listen 127.0.0.1:3000;
-            set_real_ip_from 127.0.0.1;
-            real_ip_header X-Forwarded-For;
-            absolute_redirect off;
-            return 200 "Hello\n";
-        }
-
-        upstream shoal {
-            server 127.0.0.1:7480;
-            keepalive 32;
-        }
-
-        map $http_upgrade           $shoal_connection { "" close; default upgrade; }
-        map $http_host              $shoal_port       { ~(:\d+)$ $1; }
-        map $http_x_forwarded_proto $shoal_proto      { "" $scheme; default $http_x_forwarded_proto; }
-
-        server {
-            listen 8080;
-            satisfy all;  # or an inherited "satisfy any" would skip the limit
-            add_header Retry-After $shoal_retry_after always;
-
-            # Leave size limits, timeouts and error pages to your site, and buffer nothing.
-            client_max_body_size 0;
-            large_client_header_buffers 4 32k;
-            underscores_in_headers on;
-            proxy_request_buffering off;
-            proxy_buffering off;
-            proxy_buffer_size 32k;
-            proxy_buffers 4 32k;
-            proxy_busy_buffers_size 64k;
-            proxy_read_timeout 1d;
-            proxy_send_timeout 1d;
-            proxy_intercept_errors off;
-            proxy_http_version 1.1;
-
-            location / {
-                auth_request /_shoal;
-                auth_request_set $shoal_status $upstream_status;
-                auth_request_set $shoal_retry_after $upstream_http_retry_after;
-                error_page 500 = @limited;
-                proxy_pass http://127.0.0.1:3000;
-                proxy_pass_header Server;
-                proxy_set_header Upgrade $http_upgrade;
-                proxy_set_header Connection $shoal_connection;
-                proxy_set_header Host $host$shoal_port;
-                proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-                proxy_set_header X-Forwarded-Proto $shoal_proto;
-            }
-            location @limited {
-                if ($shoal_status = 429) { return 429; }
-                return 503;
-            }
-            location = /_shoal {
-                internal;
-                proxy_pass http://shoal/auth/api;
-                proxy_connect_timeout 15s;
-                proxy_read_timeout 15s;
-                proxy_next_upstream off;                        # or a request could be charged twice
-                proxy_method HEAD;                              # or each denial would close its connection
-                proxy_pass_request_body off;
-                proxy_set_header Connection "";
-                proxy_set_header Content-Length "";             # or a POST would hang
-                proxy_set_header Host localhost;
-                proxy_set_header X-Forwarded-For $remote_addr;  # or the client could choose its address
-                proxy_set_header X-Forwarded-Host $host;
-                proxy_set_header X-Forwarded-Method $request_method;
-            }
-        }
-    }
 ---
 apiVersion: v1
 kind: Service
@@ -123,8 +38,8 @@ spec:
   ports:
     - {name: peers, port: 7946, protocol: TCP}
 ---
-# nginx must see the addresses of the clients. With the type LoadBalancer, set externalTrafficPolicy: Local.
-# Behind an ingress, configure set_real_ip_from in nginx.
+# The sidecar must see the addresses of the clients. With the type LoadBalancer, set
+# externalTrafficPolicy: Local. Behind an ingress, change the sidecar's -hops to 1.
 apiVersion: v1
 kind: Service
 metadata:
@@ -152,7 +67,7 @@ spec:
       labels: {app: shoal}
     spec:
       automountServiceAccountToken: false
-      # The sum of preStop, nginx's longest request, and the sidecar's shutdown (16 s).
+      # The sum of preStop and the sidecar's shutdown (16 s), or the application's if that is longer.
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
@@ -160,13 +75,16 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      initContainers:
+      containers:
         - name: shoal
           image: shoal
           imagePullPolicy: IfNotPresent
-          restartPolicy: Always # a native sidecar: it starts before nginx, and stops after it
-          # The API stays on loopback, so it needs no token.
-          args: [-rules, /etc/shoal/config/rules.yaml, -no-token, -ops, ":7481"]
+          args:
+            - -rules=/etc/shoal/config/rules.yaml
+            - -upstream=http://127.0.0.1:3000
+            - -proxy=:8080=api
+            - -hops=0
+            - -ops=:7481
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -184,6 +102,7 @@ spec:
             - {name: SHOAL_MAX_MEMORY, value: 64Mi}
             - {name: GOMEMLIMIT, value: 230MiB}
           ports:
+            - {name: http, containerPort: 8080, protocol: TCP}
             - {name: ops, containerPort: 7481, protocol: TCP}
           readinessProbe: # the pod gets no requests until its sidecar is ready
             httpGet: {path: /readyz, port: ops}
@@ -193,6 +112,9 @@ spec:
             httpGet: {path: /healthz, port: ops}
             initialDelaySeconds: 5
             timeoutSeconds: 15
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5} # until load balancers know that the pod is terminating
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 256Mi}
@@ -203,18 +125,23 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/shoal/config, readOnly: true}
             - {name: secret, mountPath: /etc/shoal/secret, readOnly: true}
-      containers:
-        - name: nginx
-          image: nginx:stable
-          command: [nginx, -e, stderr, -c, /etc/shoal/config/nginx.conf]
-          ports:
-            - {name: http, containerPort: 8080, protocol: TCP}
-          readinessProbe: # a request would take a token
-            tcpSocket: {port: http}
-            periodSeconds: 1
+        # Replace this container with your application. It listens on loopback, so that nobody can
+        # bypass the limit. Routes that it reserves for localhost are now public.
+        - name: app
+          image: busybox:stable
+          command:
+            - sh
+            - -c
+            - trap exit TERM; echo Hello >/tmp/index.html; httpd -f -p 127.0.0.1:3000 -h /tmp & wait
+          readinessProbe: # the kubelet can't reach loopback, and a request to the sidecar would take a token
+            exec: {command: [wget, -qO-, "http://127.0.0.1:3000/"]}
+            periodSeconds: 2
+            timeoutSeconds: 15
           lifecycle:
             preStop:
-              sleep: {seconds: 5} # until load balancers know that the pod is terminating
+              # Stop after the sidecar's preStop and its 5 s of draining. Otherwise clients that keep
+              # their connections would get 502.
+              sleep: {seconds: 11}
           resources:
             requests: {cpu: 100m, memory: 32Mi}
           securityContext:
@@ -222,7 +149,6 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            - {name: config, mountPath: /etc/shoal/config, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: config

@@ -62,15 +62,6 @@ func TestKubernetesFiles(t *testing.T) {
 	checkKinds(t, "sidecar.yaml", "apps/v1 Deployment", "v1 ConfigMap", "v1 Service", "v1 Service", "v1 Service")
 }
 
-// The nginx of the sidecar's manifest has the configuration that package sidecar tests.
-func TestSidecarManifestHasTheSnippet(t *testing.T) {
-	words := func(text []byte) string { return strings.Join(strings.Fields(string(text)), " ") }
-	snippet := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(read(t, "../docs/proxies.md"))[1]
-	if want := strings.Replace(words(snippet), "127.0.0.1:8080", "8080", 1); !strings.Contains(words(read(t, "sidecar.yaml")), want) {
-		t.Errorf("sidecar.yaml lacks %s", want)
-	}
-}
-
 // checkKinds parses a manifest, and compares the sorted kinds of its objects.
 func checkKinds(t *testing.T, file string, want ...string) {
 	t.Helper()

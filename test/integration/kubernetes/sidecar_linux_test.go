@@ -5,12 +5,11 @@ package kubernetes
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -19,19 +18,20 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-// Three nginx with their sidecars admit the 100 requests of their rule, and no more. The limit is
+// Three sidecars before their applications admit the 100 requests of their rule, and no more. The limit is
 // half used before a first rolling restart, and used up during a second.
 func testSidecar(t *testing.T) {
 	importProgram(t, "shoal:latest", "shoal", `["/shoal"]`)
-	importNginx(t)
+	importBusybox(t)
 	a := apply(t, "deployment/shoal", "-f", "deploy/sidecar.yaml")
 	statuses := map[string]int{}
-	ask := func(url string) {
-		response, err := traffic.Client().Get(url)
+	ask := func(client *http.Client, url string) {
+		response, err := client.Get(url)
 		if err != nil {
 			statuses[err.Error()]++
 			return
 		}
+		io.Copy(io.Discard, response.Body) // or the client would close its connection
 		response.Body.Close()
 		statuses[http.StatusText(response.StatusCode)]++
 	}
@@ -41,7 +41,7 @@ func testSidecar(t *testing.T) {
 		clear(statuses)
 		for _, pod := range a.pods() {
 			for range n {
-				ask(urlOf(pod))
+				ask(traffic.Client(), urlOf(pod))
 			}
 		}
 		if got := fmt.Sprint(statuses); got != want {
@@ -52,23 +52,34 @@ func testSidecar(t *testing.T) {
 	a.restart()
 	askEachPod(20, "map[OK:40 Too Many Requests:20]")
 
-	clear(statuses)
-	var asking sync.WaitGroup
-	ctx, stop := context.WithCancel(t.Context())
-	asking.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
-			ask(a.service)
+	restartUnderLoad := func(client *http.Client, want string) {
+		t.Helper()
+		clear(statuses)
+		var asking sync.WaitGroup
+		ctx, stop := context.WithCancel(t.Context())
+		asking.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+				ask(client, a.service)
+			}
+		})
+		a.restart()
+		a.awaitProxies()
+		stop()
+		asking.Wait()
+		t.Log("during the restart:", statuses)
+		if len(statuses) != 1 || statuses[want] == 0 {
+			t.Errorf("want only %s", want)
 		}
-	})
+	}
+	restartUnderLoad(traffic.Client(), "Too Many Requests")
+	askEachPod(20, "map[Too Many Requests:60]")
+
+	// A client that keeps its connection stays with a pod until the sidecar closes it. The
+	// application must still run then.
+	a.kubectl("patch", "configmap/shoal", "-p", `{"data": {"rules.yaml": "rules: {api: 1000000/day fixed}"}}`)
 	a.restart()
 	a.awaitProxies()
-	stop()
-	asking.Wait()
-	t.Log("during the restart:", statuses)
-	if len(statuses) != 1 || statuses["Too Many Requests"] == 0 {
-		t.Error("want only denials")
-	}
-	askEachPod(20, "map[Too Many Requests:60]")
+	restartUnderLoad(&http.Client{Timeout: program.WaitTimeout}, "OK")
 }
 
 // awaitProxies waits until there are exactly three pods, and their sidecars are ready and one
@@ -87,22 +98,20 @@ func (a app) awaitProxies() {
 	})
 }
 
-// importNginx makes an image of conda-forge's nginx and its libraries, with the name of the
+// importBusybox makes an image of this machine's busybox and its libraries, with the name of the
 // official one.
-func importNginx(t *testing.T) {
-	script, err := exec.LookPath("nginx") // it only starts the program in sbin
+func importBusybox(t *testing.T) {
+	path, err := exec.LookPath("busybox")
 	check(t, err)
-	path := filepath.Join(script, "../../sbin/nginx")
 	files := map[string][]byte{}
-	files["usr/bin/nginx"], err = os.ReadFile(path)
-	check(t, err)
-	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(program.Must(t, exec.Command("ldd", path)), -1) {
-		name := "usr/lib/" + filepath.Base(library)
-		if strings.HasPrefix(filepath.Base(library), "ld-") { // the program names its loader by the whole path
-			name = library[1:]
-		}
-		files[name], err = os.ReadFile(library)
+	for _, applet := range []string{"sh", "httpd", "wget"} {
+		files["usr/bin/"+applet], err = os.ReadFile(path)
 		check(t, err)
 	}
-	importImage(t, "nginx:stable", files, `"StopSignal": "SIGQUIT", "Env": ["PATH=/usr/bin", "LD_LIBRARY_PATH=/usr/lib"]`)
+	libraries, _ := exec.Command("ldd", path).Output() // fails for a static program, which needs none
+	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
+		files[library[1:]], err = os.ReadFile(library)
+		check(t, err)
+	}
+	importImage(t, "busybox:stable", files, `"Env": ["PATH=/usr/bin"]`)
 }
