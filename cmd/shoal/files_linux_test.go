@@ -72,7 +72,7 @@ func TestNoPortStarvesAnother(t *testing.T) {
 // A flood of requests on three proxy ports gets 128 connections in all. The other requests wait,
 // and each is answered in the end.
 func TestProxyPortsShareAConnectionLimit(t *testing.T) {
-	const ports, perPort, limit = 3, 120, 1024 / 8
+	const ports, perPort, limit = 3, 200, 1024 / 8
 	work := newHeldWork()
 	app := httptest.NewServer(work)
 	defer app.Close()

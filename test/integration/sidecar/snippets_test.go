@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 // site is a proxy with its API and an application.
