@@ -31,12 +31,18 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// All queries of the dashboard return data. Grafana replaces the variables in the same way.
+// All queries of the dashboard return data, except that replicas without Config.TLS show no expiry
+// date. Grafana replaces the variables in the same way.
 func TestQueriesReturnData(t *testing.T) {
 	server := startServer(t, startReplicas(t))
 	for _, q := range dashboardQueries(t) {
 		query := strings.NewReplacer("$__rate_interval", "15s", "$job", "shoal").Replace(q.expr)
 		t.Run(q.title, func(t *testing.T) {
+			if expiry := "shoal_certificate_expiry_seconds"; strings.Contains(query, expiry) {
+				server.eventually(t, expiry, func(found []sample) bool { return len(found) > 0 })
+				server.eventually(t, query, func(found []sample) bool { return len(found) == 0 })
+				query = strings.Replace(query, expiry, "up", 1) // a metric that isn't 0
+			}
 			server.eventually(t, query, func(found []sample) bool { return len(found) > 0 })
 		})
 	}
