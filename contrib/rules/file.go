@@ -26,7 +26,8 @@ type Options struct {
 	// Require lists the names of the rules that the program needs. A file without one of these
 	// rules is invalid. The file may have more rules.
 	Require []string
-	// Log receives a message for each change of the file. Default: no log.
+	// Log receives a message for each change of the file, and an error if the new content is
+	// invalid. Default: slog.Default().
 	Log *slog.Logger
 	// OnChange is called with each new set when its rules are in force. The calls never overlap.
 	// OnChange must not call Reload or Close, because Reload and Close wait for OnChange.
@@ -58,7 +59,7 @@ func Open(path string, options Options) (*File, error) {
 		options.Interval = defaultInterval
 	}
 	if options.Log == nil {
-		options.Log = slog.New(slog.DiscardHandler)
+		options.Log = slog.Default()
 	}
 	f := &File{
 		path:    path,

@@ -32,3 +32,22 @@ func TestTroubleshootingQuotesTheCode(t *testing.T) {
 		}
 	}
 }
+
+// The default logger drops levels below warnings. So if the page quotes such a message, the same
+// line must name the level.
+func TestTroubleshootingQuotesVisibleMessages(t *testing.T) {
+	const path = "docs/troubleshooting.md"
+	var hidden strings.Builder
+	for name, text := range readFiles(t, `^(cluster|httpmw|internal|transport)/.*\.go$`) {
+		if !strings.HasSuffix(name, "_test.go") {
+			hidden.WriteString(strings.Join(regexp.MustCompile(`\.(Info|Debug|Log)(Context)?\(.*`).FindAllString(text, -1), "\n"))
+		}
+	}
+	for line := range strings.Lines(readFiles(t, "^"+path+"$")[path]) {
+		for _, quote := range regexp.MustCompile("`\"([^`]+)\"`").FindAllStringSubmatch(line, -1) {
+			if strings.Contains(hidden.String(), quote[1]) && !strings.Contains(line, "`INFO`") {
+				t.Errorf("%s quotes %q, which the default logger drops; log it as a warning, or name its level", path, quote[1])
+			}
+		}
+	}
+}

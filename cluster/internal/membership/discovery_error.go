@@ -11,7 +11,7 @@ import (
 var (
 	errForeignSeed = errors.New("a seed answers, but has another Secret or Cluster")
 	errRefused     = errors.New("nothing listens at the address of a seed; compare Seeds with the Bind of the other replicas")
-	errSilentSeed  = errors.New("a seed doesn't answer; check the address in Seeds, and that firewalls allow TCP and UDP traffic to the port")
+	errSilentSeed  = errors.New("a seed doesn't answer; check that Seeds has the port of Bind, not the HTTP port, and that firewalls allow TCP and UDP traffic to it")
 	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
