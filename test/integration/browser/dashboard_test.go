@@ -63,6 +63,7 @@ func TestDashboard(t *testing.T) {
 	p.waitForEvent("replica-1, replica-3 | replica-4: each side decides alone")
 	p.waitFor(`/side A/.test(document.getElementById("replicas").textContent) && /side B/.test(document.getElementById("replicas").textContent)`)
 	p.waitFor(chartNumber("allowed") + ` > 300`) // each side allows the whole limit
+	p.waitFor(`/each side counts alone/.test(document.getElementById("title").textContent)`)
 	p.checkGuarantee("during a split")
 	p.picture("split")
 	p.click("#split")

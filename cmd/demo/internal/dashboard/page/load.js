@@ -31,16 +31,15 @@ $("examples").addEventListener("click", e => {
 $("again").addEventListener("click", () => command("count"));
 setText($("curl"), `curl -i "${location.origin}/try?limit=10/minute&key=alice"`);
 
-export function show({load, replicas}, series) {
+export function show({load, replicas, split}, series) {
   if (load.number !== shown) {
     shown = load.number;
     for (const name of ["users", "rate", "limit"]) form.elements[name].value = load[name];
     form.elements.slack.checked = load.slack;
   }
-  const living = replicas.filter(r => r.state === "ready").length;
-  setText($("title"), living > 1 ? `${living} replicas share one limit` : "One limit for all replicas");
+  setText($("title"), title(replicas, split));
   setText($("summary"), `${load.users > 1 ? format(load.users) + " users send" : "A user sends"} ${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second. ` +
-    `The limit for each user is ${load.limit}${load.slack ? " with a slack of " + format(load.slackTokens) : ""}, whichever replicas answer.`);
+    `The limit for each user is ${load.limit}${load.slack ? " with a slack of " + format(load.slackTokens) : ""}, ${split ? "on each side of the split" : "whichever replicas answer"}.`);
   const last = series.last();
   setText($("chartTitle"), series.slow() ? "Requests in the last minute" : "Requests per second");
   setText($("allowedRate"), series.amount(sum(last.allowed)));
@@ -48,6 +47,12 @@ export function show({load, replicas}, series) {
   setText($("median"), load.median < 10 ? load.median.toFixed(1) + " ms" : format(Math.round(load.median)) + " ms");
   setText($("noWait"), Math.round(load.noWait * 100) + " %");
   showVerdict(load);
+}
+
+function title(replicas, split) {
+  if (split) return "The network is split, so each side counts alone";
+  const living = replicas.filter(r => r.state === "ready").length;
+  return living > 1 ? `${living} replicas share one limit` : "One limit for all replicas";
 }
 
 // showVerdict compares the requests over the limit with Shoal's guarantees.
