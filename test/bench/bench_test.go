@@ -193,11 +193,11 @@ func TestDeadOwner(t *testing.T) {
 func TestPipelinedHasOneConnection(t *testing.T) {
 	requireInstalled(t, "redis-pipelined")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4)) // the client's default depends on the cores
-	server, address, err := pipelined{}.launch(t.Context())
+	servers, address, err := pipelined{}.launch(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = server.Command.Wait() })
+	t.Cleanup(func() { _ = servers[0].Command.Wait() })
 	a, err := pipelined{}.connect(t.Context(), address, 100)
 	if err != nil {
 		t.Fatal(err)

@@ -14,11 +14,11 @@
 // Each replica is a process. Requests arrive at each replica with a fixed rate, evenly spread, and
 // don't wait for earlier requests. Each request needs one decision for a random key. The replicas
 // find each other and own the keys (shoal), or ask a Redis server (redis_rate, redis-pipelined).
-// Everything is on one machine, so the network costs nothing. Shoal encrypts with mutual TLS, Redis
-// doesn't encrypt.
+// Everything is on one machine, so the network costs nothing. Shoal encrypts with mutual TLS, and
+// has a standby. Redis has neither, except as redis-tls.
 //
 // The added latency is the duration of the call. The CPU time is the time of all processes, the
-// Redis server included, for one request. The time that the same callers use without a limiter is
+// Redis servers included, for one request. The time that the same callers use without a limiter is
 // measured in each round, and subtracted. "overloaded" means that more than 1 % of the requests had
 // no decision within 250 ms, or a decision without the owner. Such requests have no part in the
 // latencies.

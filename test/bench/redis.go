@@ -9,12 +9,15 @@ import (
 	"github.com/redis/rueidis"
 )
 
+// redisPoolSize lets each of the 64 callers of a full load have a connection.
+const redisPoolSize = 64
+
 // redisRate is the most frequent choice of Go services with a Redis: a script with the GCRA, and
 // one round trip for each decision on a connection of a pool.
 type redisRate struct{ redisServer }
 
 func (redisRate) connect(ctx context.Context, address string, keys int) (asker, error) {
-	client := redis.NewClient(&redis.Options{Addr: address, PoolSize: 64})
+	client := redis.NewClient(&redis.Options{Addr: address, PoolSize: redisPoolSize})
 	return answering(ctx, &redisRateAsker{redis_rate.NewLimiter(client), keyNames(keys)})
 }
 

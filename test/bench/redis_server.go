@@ -19,6 +19,10 @@ func (redisServer) missing() string {
 	return ""
 }
 
-func (redisServer) launch(ctx context.Context) (*child.Process, string, error) {
-	return testbed.StartRedis(ctx)
+func (redisServer) launch(ctx context.Context) ([]*child.Process, string, error) {
+	server, address, err := testbed.StartRedis(ctx)
+	if server == nil {
+		return nil, "", err
+	}
+	return []*child.Process{server}, address, err
 }

@@ -142,10 +142,8 @@ func (s *running) start(ctx context.Context, e entry, replicas, keys int) (err e
 
 func (s *running) startOwner(ctx context.Context, e entry) (addresses []string, err error) {
 	if program, ok := e.system.(launcher); ok {
-		p, address, err := program.launch(ctx)
-		if p != nil {
-			s.all = append(s.all, p)
-		}
+		processes, address, err := program.launch(ctx)
+		s.all = append(s.all, processes...)
 		return []string{address}, err
 	}
 	p, err := child.Start(ctx, "owner")

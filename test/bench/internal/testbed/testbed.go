@@ -21,6 +21,11 @@ const RedisProgram = "redis-server"
 
 // StartRedis starts a server that writes no files, and returns its address. It ends with ctx.
 func StartRedis(ctx context.Context) (*child.Process, string, error) {
+	return StartRedisWith(ctx, "--port")
+}
+
+// StartRedisWith is like StartRedis, with further flags. portFlag is --port or --tls-port.
+func StartRedisWith(ctx context.Context, portFlag string, flags ...string) (*child.Process, string, error) {
 	addresses, err := FreeAddresses(1)
 	if err != nil {
 		return nil, "", err
@@ -29,7 +34,8 @@ func StartRedis(ctx context.Context) (*child.Process, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	c := exec.CommandContext(ctx, RedisProgram, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--daemonize", "no")
+	args := append([]string{portFlag, port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--daemonize", "no"}, flags...)
+	c := exec.CommandContext(ctx, RedisProgram, args...)
 	c.Dir, c.Stderr = os.TempDir(), os.Stderr
 	if err := c.Start(); err != nil {
 		return nil, "", fmt.Errorf("%w; install %s from your system's packages", err, RedisProgram)
