@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -205,10 +206,19 @@ Try
   curl -i %[1]s/resource/test    # twice: two replicas answer, and only one request is allowed
   for i in $(seq 30); do curl -s -o /dev/null -w '%%{http_code}\n' '%[1]s/try?limit=10/hour&key=alice'; done | sort | uniq -c
   for i in $(seq 10); do curl -s -o /dev/null -w '%%{http_code}\n' '%[1]s/slow?ms=500' & done; wait    # 2 run at the same time
-  go run ./cmd/demo load -target http://%[1]s -limit 20/second -keys 10 -rate 500 -duration 10s
+  go run %[2]s load -target http://%[1]s -limit 20/second -keys 10 -rate 500 -duration 10s
 
 Press Ctrl-C to end the demo.
-`, front)
+`, front, ownPackage())
+}
+
+// ownPackage returns the argument for "go run" that starts this program again.
+func ownPackage() string {
+	info, ok := debug.ReadBuildInfo()
+	if isDownloaded := ok && info.Main.Sum != ""; isDownloaded {
+		return info.Path + "@" + info.Main.Version
+	}
+	return "./cmd/demo"
 }
 
 // close shuts the demo down. First the servers finish their running requests. Then all nodes leave

@@ -5,8 +5,8 @@
 // On the main branch the modules find each other by replace directives, which "go get" ignores and
 // "go install" rejects. So the command makes one more commit, on no branch, in which the modules
 // require each other in the new version. It serves that commit from a module proxy in a temporary
-// directory, and builds a program with each module. It writes the modules' checksums and dependency
-// lists (SBOMs) to the directory dist.
+// directory, and runs the commands that users type first. It writes the modules' checksums and
+// dependency lists (SBOMs) to the directory dist.
 //
 // The command creates no tag and pushes nothing; it prints the git commands for that. See
 // docs/internals/releasing.md.
@@ -29,9 +29,9 @@ import (
 
 const (
 	rootModule = "github.com/shoal-dev/shoal"
-	// sidecar is the only published program. The users of cmd/demo clone the repository.
-	sidecar  = "cmd/shoal"
-	sbomTool = "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0"
+	sidecar    = "cmd/shoal"
+	demo       = "cmd/demo"
+	sbomTool   = "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0"
 )
 
 func main() {
@@ -61,7 +61,7 @@ func run(version string) error {
 	if err != nil {
 		return err
 	}
-	for _, step := range []func() error{r.packLibraries, r.packSidecar, r.tryModules, r.writeDist, r.printCommands} {
+	for _, step := range []func() error{r.packLibraries, r.packPrograms, r.tryLibraries, r.trySidecar, r.tryDemo, r.writeDist, r.printCommands} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -98,11 +98,12 @@ type release struct {
 	tempDir   string   // a temporary directory
 	cloneDir  string   // a clone of repoDir inside tempDir
 	libraries []string // the root module, and all modules in contrib
+	programs  []string // the modules that users run or install by name
 	env       []string // lets the go command find the new version, and keeps it out of the user's module cache
 }
 
 func newRelease(top, work, version string) (*release, error) {
-	r := &release{version: version, repoDir: top, tempDir: work, cloneDir: filepath.Join(work, "clone"), libraries: []string{"."}}
+	r := &release{version: version, repoDir: top, tempDir: work, cloneDir: filepath.Join(work, "clone"), libraries: []string{"."}, programs: []string{sidecar, demo}}
 	_, cloneErr := output(work, nil, "git", "clone", "--quiet", top, r.cloneDir)
 	files, listErr := output(top, nil, "git", "ls-files", "contrib/*/go.mod")
 	upstream, envErr := output(top, nil, "go", "env", "GOPROXY")
@@ -116,39 +117,10 @@ func newRelease(top, work, version string) (*release, error) {
 	return r, errors.Join(cloneErr, listErr, envErr)
 }
 
-func (r *release) modules() []string { return append(slices.Clip(r.libraries), sidecar) }
+func (r *release) modules() []string { return slices.Concat(r.libraries, r.programs) }
 
 // tag returns the git tag of a module, such as contrib/prom/v0.1.0.
 func (r *release) tag(dir string) string { return path.Join(dir, r.version) }
-
-// tryModules imports each library in an empty module, and installs the sidecar.
-func (r *release) tryModules() error {
-	for _, library := range r.libraries {
-		dir, err := os.MkdirTemp(r.tempDir, "program")
-		if err != nil {
-			return err
-		}
-		imported := path.Join(rootModule, library)
-		if library == "." {
-			imported += "/cluster"
-		}
-		program := fmt.Appendf(nil, "package main\n\nimport _ %q\n\nfunc main() {}\n", imported)
-		if err := os.WriteFile(filepath.Join(dir, "main.go"), program, 0o644); err != nil {
-			return err
-		}
-		for _, args := range [][]string{{"mod", "init", "example"}, {"get", imported + "@" + r.version}, {"build", "-o", os.DevNull, "."}} {
-			if _, err := output(dir, r.env, "go", args...); err != nil {
-				return err
-			}
-		}
-		fmt.Println("works in an empty module:", imported)
-	}
-	if _, err := output(r.tempDir, r.env, "go", "install", path.Join(rootModule, sidecar)+"@"+r.version); err != nil {
-		return err
-	}
-	fmt.Println("installs:", path.Join(rootModule, sidecar))
-	return nil
-}
 
 // writeDist writes each module's SBOM, and its checksum in the form of go.sum.
 func (r *release) writeDist() error {

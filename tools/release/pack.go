@@ -17,8 +17,8 @@ import (
 
 // packLibraries creates the release commit, and puts the libraries into the proxy.
 func (r *release) packLibraries() error {
-	// The demo and the tests aren't published. But they too must require the new version, or the go
-	// command would refuse their go.mod as out of date.
+	// The tests aren't published. But they too must require the new version, or the go command would
+	// refuse their go.mod as out of date.
 	files, err := output(r.cloneDir, nil, "git", "ls-files", "*/go.mod")
 	if err != nil {
 		return err
@@ -31,24 +31,30 @@ func (r *release) packLibraries() error {
 	if err := r.commit(); err != nil {
 		return err
 	}
-	for _, dir := range r.libraries {
+	return r.packAll(r.libraries)
+}
+
+// packPrograms adds the libraries' checksums to each program's go.sum, and puts the programs into
+// the proxy. The checksums stay valid, because no library contains a program's directory.
+func (r *release) packPrograms() error {
+	for _, dir := range r.programs {
+		if _, err := output(filepath.Join(r.cloneDir, dir), r.env, "go", "mod", "tidy"); err != nil {
+			return err
+		}
+	}
+	if err := r.commit("--amend"); err != nil {
+		return err
+	}
+	return r.packAll(r.programs)
+}
+
+func (r *release) packAll(dirs []string) error {
+	for _, dir := range dirs {
 		if err := r.pack(dir); err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
 	}
 	return nil
-}
-
-// packSidecar adds the libraries' checksums to the sidecar's go.sum. That leaves the checksums
-// valid, because no library contains the sidecar's directory.
-func (r *release) packSidecar() error {
-	if _, err := output(filepath.Join(r.cloneDir, sidecar), r.env, "go", "mod", "tidy"); err != nil {
-		return err
-	}
-	if err := r.commit("--amend"); err != nil {
-		return err
-	}
-	return r.pack(sidecar)
 }
 
 // commit commits all changes in the clone, in the name of the user.
@@ -63,7 +69,7 @@ func (r *release) commit(flags ...string) error {
 	return err
 }
 
-// require makes a module require the others in the new version. The sidecar also loses its replace
+// require makes a module require the others in the new version. A program also loses its replace
 // directives. A library keeps them: they have no effect on its users.
 func (r *release) require(dir string) error {
 	name := filepath.Join(r.cloneDir, dir, "go.mod")
@@ -81,8 +87,10 @@ func (r *release) require(dir string) error {
 			continue
 		}
 		err = errors.Join(err, file.AddRequire(other, r.version))
-		if dir == sidecar {
-			err = errors.Join(err, file.DropReplace(other, ""))
+	}
+	if slices.Contains(r.programs, dir) {
+		for _, replaced := range slices.Clone(file.Replace) {
+			err = errors.Join(err, file.DropReplace(replaced.Old.Path, ""))
 		}
 	}
 	file.Cleanup()
