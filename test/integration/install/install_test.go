@@ -33,3 +33,17 @@ func TestREADME(t *testing.T) {
 	shell.Env = append(os.Environ(), "SOURCE="+source, "GOWORK=")
 	program.Must(t, shell)
 }
+
+// After "go get" of the module alone, each of its libraries builds without "go mod tidy".
+func TestGoGet(t *testing.T) {
+	const script = `shoal=github.com/shoal-dev/shoal
+		go mod init example.com/hello
+		go mod edit -replace "$shoal=$ROOT"
+		go get $shoal@v0.0.0
+		cp "$ROOT/cmd/hello/main.go" .
+		go build . $shoal/bucket/... $shoal/grpcmw $shoal/outgoing $shoal/contrib/...`
+	shell := exec.Command("sh", "-ec", script)
+	shell.Dir = t.TempDir()
+	shell.Env = append(os.Environ(), "ROOT="+program.Root(t), "GOWORK=")
+	program.Must(t, shell)
+}

@@ -11,8 +11,8 @@ import (
 // Script joins the sh blocks in a part of the docs, to run them beside a clone named shoal.
 //
 // Until the first release, the docs must point the user's module at the clone. Afterwards they let
-// "go get" or "go mod tidy" download Shoal. Script then adds the replace directives itself, because
-// the code under test isn't published.
+// "go mod tidy" download Shoal. Script then adds the replace directives itself, because the code
+// under test isn't published.
 func Script(t *testing.T, markdown string) string {
 	t.Helper()
 	var script strings.Builder
@@ -27,6 +27,5 @@ func Script(t *testing.T, markdown string) string {
 		return script.String()
 	}
 	const useClone = "for m in shoal shoal/contrib/ginmw; do go mod edit -replace github.com/shoal-dev/$m=../$m; done\n"
-	download := regexp.MustCompile(`(?m)^go (mod tidy|get github\.com/shoal-dev/)`)
-	return download.ReplaceAllStringFunc(script.String(), func(command string) string { return useClone + command })
+	return strings.Replace(script.String(), "go mod tidy", useClone+"go mod tidy", 1)
 }
