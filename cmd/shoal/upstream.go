@@ -26,7 +26,7 @@ const (
 type upstream struct {
 	address       string // host:port
 	hasFrontProxy bool   // clients reach the sidecar through another proxy, such as nginx
-	transport     *http.Transport
+	transport     transport
 	buffers       bufferPool
 	log           *slog.Logger
 	errorLog      *log.Logger // the same log, for httputil

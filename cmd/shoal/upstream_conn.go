@@ -11,9 +11,13 @@ import (
 // sidecar may send a request on a connection that the application is closing.
 const upstreamIdleTimeout = time.Second
 
-// newTransport returns the pool of connections to the application.
-func newTransport(maxConnections int) *http.Transport {
-	return &http.Transport{
+// transport sends requests to the application. It reuses a connection only for a request that
+// http.Transport can repeat. A worker of gunicorn restarts, and closes its idle connections just as
+// the sidecar sends on one. A GET is then sent again, but a POST would be lost.
+type transport struct{ reusing, singleUse *http.Transport }
+
+func newTransport(maxConnections int) transport {
+	reusing := &http.Transport{
 		DialContext:           dialUpstream,
 		DisableCompression:    true, // or the transport would add Accept-Encoding
 		MaxConnsPerHost:       maxConnections,
@@ -21,6 +25,17 @@ func newTransport(maxConnections int) *http.Transport {
 		IdleConnTimeout:       upstreamIdleTimeout,
 		ExpectContinueTimeout: time.Second,
 	}
+	singleUse := reusing.Clone()
+	singleUse.DisableKeepAlives = true
+	return transport{reusing, singleUse}
+}
+
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	isSafe := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions
+	if isSafe && r.Body == nil {
+		return t.reusing.RoundTrip(r)
+	}
+	return t.singleUse.RoundTrip(r)
 }
 
 func dialUpstream(ctx context.Context, network, address string) (net.Conn, error) {

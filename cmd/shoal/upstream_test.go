@@ -104,7 +104,7 @@ func TestEarlyRefusalOfAnUpload(t *testing.T) {
 	}
 }
 
-// The API's server cuts a connection off after 10 s; the proxy must not.
+// The API's server cuts a connection off after 10 s. The proxy does that only to an idle client.
 func TestSlowClientsFinish(t *testing.T) {
 	size.Long(t)
 	t.Parallel()
@@ -117,7 +117,11 @@ func TestSlowClientsFinish(t *testing.T) {
 		echo(w, r)
 	}), unlimited, "-proxy=api -hops=0")
 	download, upload := s.ask(get), s.ask("POST / HTTP/1.1", "Content-Length: 4")
+	idle := s.ask("PUT / HTTP/1.1")
 	time.Sleep(15 * time.Second)
+	if _, err := io.ReadAll(idle); err != nil {
+		t.Errorf("reading an idle connection: %v, want it closed", err)
+	}
 	fmt.Fprint(upload, "late")
 	upload.expectBody(http.StatusOK, "late.")
 	if n, err := io.Copy(io.Discard, download.expect(http.StatusOK).Body); n != length {
@@ -139,6 +143,25 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	await(t, "the sidecar to close its idle connection", isClosed.Load)
 	if gunicornKeepAlive := 2 * time.Second; upstreamIdleTimeout > gunicornKeepAlive/2 {
 		t.Errorf("upstreamIdleTimeout = %v, want at most half of gunicorn's %v", upstreamIdleTimeout, gunicornKeepAlive)
+	}
+}
+
+// The application closes each connection at its second request, like a worker that restarts.
+func TestNoRequestIsLostOnAReusedConnection(t *testing.T) {
+	s := startSite(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		conn, buffered, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		fmt.Fprint(conn, "HTTP/1.1 204 No Content\r\n\r\n")
+		buffered.ReadByte()
+	}), unlimited, "-proxy=api -hops=0")
+	for _, method := range []string{"GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE"} {
+		for _, body := range []string{"", "body"} {
+			s.ask(get).expect(http.StatusNoContent) // leaves an idle connection
+			c := s.ask(method+" / HTTP/1.1", fmt.Sprint("Content-Length: ", len(body)))
+			fmt.Fprint(c, body)
+			c.expect(http.StatusNoContent)
+		}
 	}
 }
 
