@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,7 @@ func TestProxyPortsShareAConnectionLimit(t *testing.T) {
 		}
 	}
 	await(t, "a full proxy", func() bool { return work.started.Load() >= limit })
+	log.await(t, regexp.MustCompile(`(the proxy has no free connection)`))
 	awaitStatus(t, "http://"+log.address(t, "ops")+"/healthz", http.StatusOK)
 	checkFiles()
 	if n := work.started.Load(); n != limit {

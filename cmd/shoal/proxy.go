@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -14,18 +15,26 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
+// clientIdleTimeout applies when clients connect directly. Browsers keep idle connections for
+// minutes, so a few visitors a second would otherwise use up the connection limit.
+const clientIdleTimeout = 10 * time.Second
+
 // proxyServers returns a server for each -proxy flag. They pass allowed requests to the application.
 func proxyServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) (servers []server) {
 	// Each connection of a client needs a second file descriptor, for the application.
-	connections := make(connLimit, bounded.MaxConnections(16384, 8))
-	app := newUpstream(o.upstream, o.hops > 0, cap(connections), log)
+	maxConnections := bounded.MaxConnections(16384, 8)
+	connections := newConnLimit(maxConnections, log)
+	app := newUpstream(o.upstream, o.hops > 0, maxConnections, log)
 	for _, port := range o.proxies {
 		p := &proxy{port: port, file: file, upstream: app, log: bounded.Log(log)}
 		p.limited = p.newLimits(node, o.hops, log).Wrap(http.HandlerFunc(p.forward))
 		s := bounded.HTTPServer(whenReady(node, p), log)
 		s.ReadHeaderTimeout, s.ReadTimeout = s.ReadTimeout, 0 // an upload may take any time
 		s.DisableGeneralOptionsHandler = true                 // the application answers "OPTIONS *"
-		servers = append(servers, server{"proxy", port.address, cap(connections), connections.serve(s), stopHTTP(s)})
+		if !app.hasFrontProxy {
+			s.IdleTimeout = clientIdleTimeout
+		}
+		servers = append(servers, server{"proxy", port.address, maxConnections, connections.serve(s), stopHTTP(s)})
 	}
 	return servers
 }
