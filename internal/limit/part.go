@@ -25,12 +25,14 @@ func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 // DelaysRequests reports whether an allowed request must wait for its turn, as in a leaky bucket.
 func (p *Part) DelaysRequests() bool { return p.Spec.Kind == LeakyBucket }
 
-// ExtraBytes returns the maximum memory that a state uses beyond the State struct.
-func (p *Part) ExtraBytes() int {
+// ExtraBytes returns the memory that a state uses beyond the State struct. For a sliding log, that
+// is the memory of its tokens, or of the given number if that is larger and the limit allows it.
+func (p *Part) ExtraBytes(s State, reservedTokens int64) int {
 	if p.Spec.Kind != SlidingLog {
 		return 0
 	}
-	return 100 + 9*int(p.Spec.Burst) // includes the map entry and the allocator's rounding
+	tokens := max(len(s.Log.times()), int(min(reservedTokens, p.Spec.Burst)))
+	return 100 + 9*tokens // includes the map entry and the allocator's rounding
 }
 
 // CanOwe reports whether the bucket can have a debt.

@@ -60,7 +60,8 @@ func (l *slidingLog) Convert(s State, from *Part, t Time) State {
 	if !ok {
 		return l.append(nil, min(from.Used(s, t), maxLogLen), t)
 	}
-	return l.state(l.unexpired(l.state(old.unexpired(s, t)), t))
+	kept := l.unexpired(l.state(old.unexpired(s, t)), t)
+	return l.state(slices.Clone(kept)) // free the memory of the expired tokens
 }
 
 // unexpired returns the log without its expired entries.

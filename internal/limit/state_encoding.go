@@ -22,6 +22,9 @@ func (s *State) EncodeOrDecode(c *wire.Codec) {
 		s.Log = new(Log)
 	}
 	wire.List(c, s.Log, func(charged *int64) { wire.Time(c, charged) })
+	if c.Reading {
+		*s.Log = slices.Clone(*s.Log) // free the capacity that appending has left over
+	}
 }
 
 // EncodeStates packs the states of a rule's limits.

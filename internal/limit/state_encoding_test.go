@@ -1,8 +1,11 @@
 package limit
 
 import (
+	"runtime"
 	"testing"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/wire"
 )
 
 // A state that travels to a replica with another clock keeps its usage, and its debt.
@@ -39,4 +42,39 @@ func TestEncodedStates(t *testing.T) {
 			}
 		}
 	}
+}
+
+// ExtraBytes counts a log by its length, however the log was made.
+func TestLogsHoldNoSpareMemory(t *testing.T) {
+	const hour = int64(time.Hour)
+	long, other := newPart(t, Spec{Kind: SlidingLog, Count: 1000, Per: hour}), newPart(t, Spec{Kind: SlidingLog, Count: 999, Per: hour})
+	for name, newState := range map[string]func() State{
+		"decoded": func() (s State) {
+			c := wire.Codec{}
+			new(long.Charge(State{}, 520, at(0))).EncodeOrDecode(&c)
+			s.EncodeOrDecode(&wire.Codec{B: c.B, Reading: true})
+			return s
+		},
+		"converted after most tokens expired": func() State {
+			s := long.Charge(long.Charge(State{}, 900, at(0)), 20, at(hour/2))
+			return other.Convert(s, long, at(hour))
+		},
+	} {
+		states, before := make([]State, 200), liveHeap()
+		for i := range states {
+			states[i] = newState()
+		}
+		got, want := (liveHeap()-before)/len(states), long.ExtraBytes(states[0], 0)
+		if got > want*9/8 {
+			t.Errorf("%s: a log takes %d bytes, want about %d", name, got, want)
+		}
+	}
+}
+
+func liveHeap() int {
+	runtime.GC()
+	runtime.GC() // empties the pools
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
 }

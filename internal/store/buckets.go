@@ -54,7 +54,7 @@ func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 		}
 	}
 	if k.isShared {
-		sh.counts.sharedDecisions++
+		sh.counts.overflows++
 	}
 }
 

@@ -24,16 +24,16 @@ type LateCharge struct {
 }
 
 // ChargeLate charges the tokens of c that haven't come back yet, with a debt if necessary. It
-// forgives the excess over c.MaxBursts, and tokens that may belong to an earlier window; Stats
-// counts both. The next call to Changes reports the key, even if nothing is charged. ChargeLate
-// works without ownership.
+// forgives the excess over c.MaxBursts, tokens that may belong to an earlier window, and those for
+// which a log has no room; Stats counts them all. The next call to Changes reports the key, even if
+// nothing is charged. ChargeLate works without ownership.
 func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 	sh := s.shard(c.Digest.Partition())
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.Time(now)
 	k := s.readBuckets(make([]bucket, 0, maxStackParts), sh, c.Rule, c.Digest, t)
-	var forgiven int64
+	var due [limit.MaxParts]int64 // the usage under each limit if nothing is forgiven
 	for i := range k.limits {
 		b := &k.limits[i]
 		if c.OnlyBuckets != nil && !c.OnlyBuckets[b.id] {
@@ -57,11 +57,16 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 			// charge the tokens as if they were taken now.
 			b.set(current.Charge(tokens, t))
 		}
-		forgiven = max(forgiven, owed-(b.after.Used(t)-used))
+		due[i] = used + owed
 	}
+	s.undoChargesWithoutRoom(sh, k, t.Now)
+	var forgiven int64
+	for i := range k.limits {
+		forgiven = max(forgiven, due[i]-k.limits[i].after.Used(t))
+	}
+	sh.counts.forgivenTokens += forgiven
 	sh.countDebt(k.limits, t)
 	s.write(sh, k, t.Now)
-	sh.counts.forgivenTokens += forgiven
 }
 
 // tokensInBursts returns the tokens in n bursts of a limit, without overflow.

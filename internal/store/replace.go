@@ -121,14 +121,19 @@ func (s *Store) merge(sh *shard, r *record, t limit.Time) {
 	s.replace(sh, r.id, b, flags, t.Now)
 }
 
-// replace overwrites one bucket. Without room, it counts the bucket as lost.
+// replace overwrites one bucket. Without room, it counts the bucket as lost, and keeps the stored
+// one.
 func (s *Store) replace(sh *shard, id Digest, b limit.Bucket, flags uint32, now int64) {
+	if !s.hasRoomToGrow(sh, id, b, copiedKeyFactor, now) {
+		sh.counts.lostBuckets++
+		return
+	}
 	e := sh.find(id)
 	if e == nil {
 		if b.Part == nil {
 			return
 		}
-		if !s.makeRoom(sh, id, bucketBytes(b.Part), copiedKeyFactor, now) {
+		if !s.makeRoom(sh, id, bucketBytes(b.Part, b.State), copiedKeyFactor, now) {
 			sh.counts.lostBuckets++
 			return
 		}

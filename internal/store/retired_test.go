@@ -35,3 +35,16 @@ func TestRetiredCopiesYieldTheirMemory(t *testing.T) {
 		take(t, s, rule, fmt.Sprint(i), 1, 0)
 	}
 }
+
+func TestRetiredCopiesYieldToGrowingLogs(t *testing.T) {
+	const maxBytes = 1 << 20
+	s, rule := newStore(maxBytes), newRule(t, 0, longLog)
+	takeFromEach(t, s, rule, 50, 1)
+	for partition := range partitions {
+		s.Retire(partition, make([]byte, maxBytes/partitions), 0, 0)
+	}
+	takeFromEach(t, s, rule, 50, 900)
+	if stats := s.Stats(); stats.Bytes > maxBytes || stats.Overflow > 0 {
+		t.Errorf("Stats() = %+v, want room for all logs within MaxBytes", stats)
+	}
+}

@@ -1,7 +1,9 @@
 package store
 
 import (
+	"math"
 	"sync/atomic"
+	"time"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 )
@@ -9,23 +11,32 @@ import (
 const (
 	// reservedEntryBytes is the memory per entry in a table at its maximum load factor of 7/8.
 	reservedEntryBytes = 46
+	// reservedLogLen is the number of tokens for which a sliding log reserves memory from the start.
+	// So a small limit, such as one on logins, never denies a stored key for lack of memory.
+	reservedLogLen = 16
+	// noRoomRetryDelay is the RetryAfter of a request whose log has no room to grow. Nobody knows
+	// when memory will be free.
+	noRoomRetryDelay = time.Second
 	// evictScanLen is the number of table slots that makeRoom scans for full buckets to evict.
 	evictScanLen = 16
 )
 
-// memoryFactor bounds the memory of one rule: a new bucket is stored only while the rule's buckets
-// take at most this factor times the free memory. So no rule can take all memory, and the bound
-// needs no setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
-// Switches, 1998).
+// memoryFactor bounds the memory of one rule: a bucket is added or grows only while the rule's
+// buckets take at most this factor times the free memory. So no rule can take all memory, and the
+// bound needs no setting (Choudhury and Hahne, Dynamic Queue Length Thresholds for Shared-Memory
+// Packet Switches, 1998).
 type memoryFactor int
 
 const (
 	// newKeyFactor applies to keys without a bucket. It lets one flooded rule take 3/4 of the
 	// memory, and two rules 3/7 each.
 	newKeyFactor memoryFactor = 3
+	// growingLogFactor applies to charges that lengthen a sliding log, and lets one rule take 4/5. It
+	// exceeds newKeyFactor, so that the logs of stored keys can grow in a flood of new keys.
+	growingLogFactor memoryFactor = 4
 	// copiedKeyFactor applies to buckets from other replicas, and lets one rule take 5/6. It
-	// exceeds newKeyFactor, so that copies still fit if their sender fills up a little later than
-	// this replica.
+	// exceeds the factors above, so that copies still fit if their sender fills up a little later
+	// than this replica.
 	copiedKeyFactor memoryFactor = 5
 	// knownKeyFactor applies to additional buckets of a stored key, and to blocks. One rule can
 	// take 15/16.
@@ -39,9 +50,16 @@ type ruleBytes [1 << 12]atomic.Int64
 
 func (r *ruleBytes) of(id Digest) *atomic.Int64 { return &r[id.Lo>>(64-12)] }
 
-// bucketBytes returns the memory that the store reserves for a bucket. A sliding log reserves its
-// maximum length, because the log of a live key must always be able to grow.
-func bucketBytes(part *limit.Part) int { return reservedEntryBytes + part.ExtraBytes() }
+// bucketBytes returns the memory that the store reserves for a key's own bucket.
+func bucketBytes(part *limit.Part, state limit.State) int {
+	return reservedEntryBytes + part.ExtraBytes(state, reservedLogLen)
+}
+
+// sharedBucketBytes returns the memory that the store reserves for a shared bucket. A shared log
+// reserves its maximum length, because it must grow while the memory is full.
+func sharedBucketBytes(part *limit.Part) int {
+	return reservedEntryBytes + part.ExtraBytes(limit.State{}, math.MaxInt64)
+}
 
 // makeRoom reports whether the given number of bytes is available for buckets of the rule that id
 // belongs to. If necessary, it removes some full buckets first.
@@ -67,13 +85,43 @@ func (s *Store) hasRoom(id Digest, bytes int, p memoryFactor) bool {
 	return s.ruleBytes.of(id).Load() <= int64(p)*free
 }
 
+// hasRoomToGrow reports whether the bucket with this id may become next, whose log may be longer.
+// It may remove entries, like makeRoom. The room for a new entry is the caller's concern.
+func (s *Store) hasRoomToGrow(sh *shard, id Digest, next limit.Bucket, p memoryFactor, now int64) bool {
+	if next.Log == nil || isShared(id) {
+		return true
+	}
+	stored := s.load(sh, sh.find(id))
+	growth := bucketBytes(next.Part, next.State) - bucketBytes(next.Part, stored.State)
+	return growth <= 0 || s.makeRoom(sh, id, growth, p, now)
+}
+
+// undoChargesWithoutRoom returns each log of k that has no room to grow to its stored state, and
+// counts that in Stats.Overflow. The result is the index of one such bucket, if there is any.
+//
+// Call it once between charging k and writing k. Another shard may take the room in between, so a
+// second check could drop the charge of a request that is already allowed.
+func (s *Store) undoChargesWithoutRoom(sh *shard, k keyBuckets, now int64) (index int, isUndone bool) {
+	for i := range len(k.limits) + len(k.penalties) {
+		b := k.at(i)
+		if b.isDirty && !s.hasRoomToGrow(sh, b.id, b.after, growingLogFactor, now) {
+			b.after = s.load(sh, sh.find(b.id))
+			index, isUndone = i, true
+		}
+	}
+	if isUndone {
+		sh.counts.overflows++
+	}
+	return index, isUndone
+}
+
 // hasRoomForPenalty reports whether the penalty bucket b can be stored. Unlike a limit, a penalty
 // never falls back to a shared bucket, where a few denials would lock out all keys that share it.
 func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64) bool {
 	if !b.isDirty || b.after.IsFull(now) || sh.find(b.id) != nil {
 		return true
 	}
-	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part), knownKeyFactor, now)
+	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part, b.after.State), knownKeyFactor, now)
 }
 
 // fallBackToShared tries to make room for those limits of a key that have no entry. If that fails,
@@ -83,7 +131,7 @@ func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64
 	p, needed := newKeyFactor, 0
 	for i := range limits {
 		if limits[i].before.Part == nil {
-			needed += bucketBytes(limits[i].part)
+			needed += bucketBytes(limits[i].part, limit.State{})
 		} else {
 			p = knownKeyFactor
 		}

@@ -3,7 +3,7 @@ package store
 import "github.com/shoal-dev/shoal/internal/limit"
 
 // counts holds a shard's counters for Stats.
-type counts struct{ sharedDecisions, debtTokens, forgivenTokens, lostBuckets int64 }
+type counts struct{ overflows, debtTokens, forgivenTokens, lostBuckets int64 }
 
 // countDebt adds the new debt of a charge to the shard's counters. With several limits, it uses the
 // largest increase.
@@ -22,7 +22,7 @@ type Stats struct {
 	Shared   int   // how many of Buckets are shared by keys that found no room
 	Bytes    int   // memory of the buckets, their limits and the retired copies
 	MaxBytes int   // Config.MaxBytes
-	Overflow int64 // requests that were decided by shared buckets
+	Overflow int64 // requests that were decided by shared buckets, or whose log had no room to grow
 	Owed     int64 // tokens that were charged although the bucket lacked them
 	Forgiven int64 // tokens admitted without the owner that ChargeLate waived
 	// Lost counts the received buckets that were dropped for lack of memory. If their sender
@@ -38,7 +38,7 @@ func (s *Store) Stats() Stats {
 		sh.mu.Lock()
 		stats.Buckets += int(sh.used)
 		stats.Shared += sh.sharedCount
-		stats.Overflow += sh.counts.sharedDecisions
+		stats.Overflow += sh.counts.overflows
 		stats.Owed += sh.counts.debtTokens
 		stats.Forgiven += sh.counts.forgivenTokens
 		stats.Lost += sh.counts.lostBuckets

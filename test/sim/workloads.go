@@ -136,7 +136,7 @@ var workloads = []workload{
 	{name: "used up", limits: []string{"10/year fixed"}, keys: 200, prepare: use(10)},
 	{name: "billed", limits: []string{"10/month calendar from 15"}, keys: 20, prepare: use(5), audit: auditCalendar},
 	{name: "banned", limits: []string{"5/year"}, keys: 40, prepare: block},
-	{name: "bulky", limits: []string{"250/year log"}, keys: 2500, needs: smallReplica, prepare: use(1)}, // a log reserves much memory
+	{name: "bulky", limits: []string{"250/year log"}, keys: 2500, needs: smallReplica, prepare: use(240)}, // a long log takes much memory
 	{
 		name: "downgraded", limits: everyAlgorithm("200/hour"), keys: 1, needs: changeLimit, prepare: use(180),
 		lower: func(limits string) string { return strings.Replace(limits, "200", "4", 1) },

@@ -61,8 +61,8 @@ var table = [...]row{
 	},
 	FullMemory: {
 		situation: "memory is full",
-		over:      cell{"0 for a key with a bucket of its own", zero},
-		early:     cell{"only new keys of the rules that filled it", zero}, // zero applies to all other keys
+		over:      cell{"0 for a key with a bucket of its own, except late charges that a long log has no room for", zero},
+		early:     cell{"only new keys and long logs of the rules that filled it", zero}, // zero applies to all other keys
 		forgotten: cell{"none while owner and standby have room", zero},
 	},
 }

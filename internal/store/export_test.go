@@ -1,0 +1,16 @@
+package store
+
+// ReservedBytes returns the memory that is reserved for the buckets, according to each of the sums
+// that the store keeps. The store must have no shared buckets, and must not be in use.
+func (s *Store) ReservedBytes() map[string]int {
+	rules, shards, allocated := -s.specs.bytes.Load(), 0, int(s.allocated.Load())
+	for i := range s.ruleBytes {
+		rules += s.ruleBytes[i].Load()
+	}
+	for i := range s.shards {
+		sh := &s.shards[i]
+		shards += sh.bytes
+		allocated += int(sh.used)*reservedEntryBytes - len(sh.slots)*entryBytes
+	}
+	return map[string]int{"total": int(s.usedBytes.Load()), "rules": int(rules), "shards": shards, "allocations": allocated}
+}
