@@ -115,19 +115,22 @@ func (n *Node) runTask(name string, f func()) {
 	f()
 }
 
-// sweep frees the memory of full buckets, and warns when keys begin to share buckets. It sleeps
-// while the store is empty.
+// sweep frees the memory of full buckets, and warns when the memory runs out. It sleeps while the
+// store is empty.
 func (n *Node) sweep(s *store.Store) {
-	wasFull := false
+	var overflowBefore int64
 	idle.Repeat(n.ctx, s.SweepNeeded(), func() time.Duration {
 		again := s.Sweep(n.now())
 		stats := s.Stats()
-		isFull := stats.Shared > 0
-		if isFull && !wasFull {
-			n.config.Log.Warn("the memory for buckets is full, so new keys share buckets and may be denied early; raise Config.MaxMemory, or find the client that invents keys",
+		isFull := stats.Shared > 0 || stats.Overflow > overflowBefore
+		overflowBefore = stats.Overflow
+		if !isFull {
+			return again
+		}
+		if isFirst := n.recent.fullMemory.record(n.now()); isFirst {
+			n.config.Log.Warn("the memory for buckets is full, so new keys and keys with long logs may be denied early; raise Config.MaxMemory, or find the client that invents keys",
 				"buckets", stats.Buckets, "MaxMemory", n.config.MaxMemory)
 		}
-		wasFull = isFull
 		return again
 	})
 }

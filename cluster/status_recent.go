@@ -26,6 +26,9 @@ type RecentStatus struct {
 	Losses int64
 	// DegradedEpisode and OffEpisode say when such decisions were last made.
 	DegradedEpisode, OffEpisode Episode
+	// FullMemoryEpisode says when Config.MaxMemory last had no room for a key or a longer log. It
+	// may be a minute behind.
+	FullMemoryEpisode Episode
 }
 
 // Episode is a series of events that are at most 5 minutes apart. It is zero before the first
@@ -38,11 +41,14 @@ type Episode struct {
 // use.
 type episode struct{ first, last atomic.Int64 }
 
-func (e *episode) record(now clock.Instant) {
+// record adds an event, and reports whether it begins a new episode.
+func (e *episode) record(now clock.Instant) (isFirst bool) {
 	last := clock.Instant(e.last.Swap(int64(now)))
-	if last == 0 || now.Sub(last) > recentMinutes*time.Minute {
+	isFirst = last == 0 || now.Sub(last) > recentMinutes*time.Minute
+	if isFirst {
 		e.first.Store(int64(now))
 	}
+	return isFirst
 }
 
 func (e *episode) at(now clock.Instant) Episode {
@@ -60,8 +66,8 @@ const recentMinutes, lossMinutes = 5, 10
 // for concurrent use.
 type recentTotals struct {
 	// wake resumes sampling when a request arrives for a rule that is off.
-	wake          idle.Signal
-	degraded, off episode
+	wake                      idle.Signal
+	degraded, off, fullMemory episode
 
 	mu     sync.Mutex
 	totals [lossMinutes + 1]RecentStatus // the newest first
@@ -102,6 +108,7 @@ func (r *recentTotals) recentIncrease(now RecentStatus) RecentStatus {
 func (n *Node) recentStatus() RecentStatus {
 	s, now := n.recent.recentIncrease(n.totals()), n.now()
 	s.DegradedEpisode, s.OffEpisode = n.recent.degraded.at(now), n.recent.off.at(now)
+	s.FullMemoryEpisode = n.recent.fullMemory.at(now)
 	return s
 }
 

@@ -168,7 +168,7 @@ func explainDenial(d bucket.Decision) string {
 	case bucket.ByPenalty:
 		return fmt.Sprintf("the key was denied too often, and the penalty of %s applies.", formatLimit(d.Limit)) + wait
 	case bucket.BySharedBucket:
-		return "the memory is full, so the key shares a bucket that others have used up. Raise MaxMemory."
+		return "the memory is full, so the key shares a bucket that others have used up, or its log can't grow. Raise MaxMemory."
 	case bucket.ByPolicy:
 		return "no replica that knows the key answers, so the failure policy decides."
 	}

@@ -13,6 +13,7 @@ import (
 // These thresholds match contrib/prom/alerts.yaml.
 const (
 	maxDegradedShare         = 0.01
+	alertRange               = 5 * time.Minute
 	degradedAlertDelay       = 6 * time.Minute
 	offAlertDelay            = 15 * time.Minute
 	maxCopyLag               = 2 * time.Second
@@ -95,7 +96,6 @@ func fatalProblems(s *status) (problems []string) {
 // isOngoing reports whether a run of degraded or unenforced decisions is still in progress, or
 // lasted so long that its Prometheus alert may still be firing.
 func isOngoing(e cluster.Episode, alertDelay time.Duration) bool {
-	const alertRange = 5 * time.Minute
 	mayAlert := e.SinceFirst >= alertDelay && e.SinceLast <= alertRange
 	return e.SinceLast < recentPeriod || mayAlert
 }
@@ -117,8 +117,9 @@ func decisionProblems(s *status) (problems []string) {
 	if r.QueueFull > 0 {
 		problems = append(problems, "Another replica is too slow: "+pluralize(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
 	}
-	if s.Metrics.Buckets.Shared > 0 {
-		problems = append(problems, "The memory for buckets is full, so new keys share buckets and may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
+	wasRecentlyFull := r.FullMemoryEpisode != cluster.Episode{} && r.FullMemoryEpisode.SinceLast <= alertRange
+	if s.Metrics.Buckets.Shared > 0 || wasRecentlyFull {
+		problems = append(problems, "The memory for buckets is full, so new keys and keys with long logs may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
 	}
 	return problems
 }

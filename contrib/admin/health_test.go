@@ -157,6 +157,24 @@ func TestFirstLineNamesFullMemory(t *testing.T) {
 	})
 }
 
+func TestFirstLineNamesLogsWithoutRoom(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.Start(1, func(c *cluster.Config) { c.MaxMemory = 1 << 20 })[0]
+		s.Settle()
+		rule := bucket.MustRule("api", "1000/day log")
+		for _, tokens := range []int64{16, 900, 1} {
+			for i := range 1000 {
+				r.MustTake(rule, strconv.Itoa(i), tokens)
+			}
+		}
+		time.Sleep(2 * time.Minute)
+		page := serverOn(s.T, r.Node, admin.Options{})
+		page.want(page.ask("GET", "/", nil), "The memory for buckets is full")
+		time.Sleep(5 * time.Minute)
+		page.want(page.ask("GET", "/", nil), "Healthy")
+	})
+}
+
 // A standalone replica has no timer while it is idle, and still forgets that a rule was off.
 func TestFirstLineNamesRuleThatIsOff(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {

@@ -138,8 +138,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | humanize }} decisions per second of {{ $labels.replica }} are made by shared buckets"
-          description: The memory for buckets is full, so new keys share buckets and may be denied early. A client is sending many distinct keys, or MaxMemory is too small.
+          summary: "{{ $value | humanize }} decisions per second of {{ $labels.replica }} are affected by full memory"
+          description: The memory for buckets is full, so new keys and keys with long logs may be denied early. A client is sending many distinct keys, or MaxMemory is too small.
       - alert: ShoalPanics
         expr: >
           (shoal_panics_total > 0 and shoal_uptime_seconds < 600)

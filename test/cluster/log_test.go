@@ -261,6 +261,27 @@ func TestSilentMemberIsNoFailingDial(t *testing.T) {
 	}
 }
 
+// Logs can fill the memory although no key shares a bucket.
+func TestLogNamesLogsWithoutRoomOnce(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r := s.Start(1, withMemory(1<<20))[0]
+		s.Settle()
+		rule := bucket.MustRule("api", "1000/day log")
+		for _, tokens := range []int64{1, 900, 50, 50} {
+			for _, key := range keysOf(200) {
+				r.MustTake(rule, key, tokens)
+			}
+			time.Sleep(2 * time.Minute) // some sweeps find no new denials
+		}
+		if m := r.Metrics().Buckets; m.Shared > 0 || m.SharedDecisions == 0 {
+			s.Errorf("Metrics().Buckets = %+v, want SharedDecisions without shared buckets", m)
+		}
+		if found := warnings(r); len(found) != 1 || !strings.Contains(found[0], "memory for buckets is full") {
+			s.Errorf("warnings = %q, want only one, about full memory", found)
+		}
+	})
+}
+
 func TestLogNamesFullMemoryOnce(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r := s.Start(1, func(c *cluster.Config) { c.MaxMemory = 1 << 20 })[0]
