@@ -25,10 +25,13 @@ func (p *Part) SameSpec(q *Part) bool { return p.spec == q.spec }
 // DelaysRequests reports whether an allowed request must wait for its turn, as in a leaky bucket.
 func (p *Part) DelaysRequests() bool { return p.Spec.Kind == LeakyBucket }
 
+// KeepsLog reports whether the states use State.Log.
+func (p *Part) KeepsLog() bool { return p.Spec.Kind == SlidingLog }
+
 // ExtraBytes returns the memory that a state uses beyond the State struct. For a sliding log, that
 // is the memory of its tokens, or of the given number if that is larger and the limit allows it.
 func (p *Part) ExtraBytes(s State, reservedTokens int64) int {
-	if p.Spec.Kind != SlidingLog {
+	if !p.KeepsLog() {
 		return 0
 	}
 	tokens := max(len(s.Log.times()), int(min(reservedTokens, p.Spec.Burst)))

@@ -28,6 +28,16 @@ func (k keyBuckets) at(i int) *bucket {
 	return &k.penalties[i-len(k.limits)]
 }
 
+// hasLongLog reports whether any of the buckets holds a long log after the request.
+func hasLongLog(buckets []bucket) bool {
+	for i := range buckets {
+		if isLong(buckets[i].after.Log) {
+			return true
+		}
+	}
+	return false
+}
+
 // readBuckets returns the buckets of a key. They are appended to buf, which lets the caller keep
 // them on its stack.
 func (s *Store) readBuckets(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) keyBuckets {
@@ -46,11 +56,13 @@ func (s *Store) readBuckets(buf []bucket, sh *shard, rule *limit.Rule, d Digest,
 // write stores the buckets that are dirty.
 func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 	for i := range k.limits {
-		s.writeBucket(sh, &k.limits[i], now)
+		if b := &k.limits[i]; b.isDirty {
+			s.writeBucket(sh, b, now)
+		}
 	}
 	for i := range k.penalties {
-		if s.hasRoomForPenalty(sh, k, &k.penalties[i], now) {
-			s.writeBucket(sh, &k.penalties[i], now)
+		if b := &k.penalties[i]; b.isDirty && s.hasRoomForPenalty(sh, k, b, now) {
+			s.writeBucket(sh, b, now)
 		}
 	}
 	if k.isShared {
@@ -59,9 +71,6 @@ func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 }
 
 func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
-	if !b.isDirty {
-		return
-	}
 	e := sh.find(b.id)
 	isFull := b.after.IsFull(now)
 	switch {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -55,11 +54,8 @@ func bucketBytes(part *limit.Part, state limit.State) int {
 	return reservedEntryBytes + part.ExtraBytes(state, reservedLogLen)
 }
 
-// sharedBucketBytes returns the memory that the store reserves for a shared bucket. A shared log
-// reserves its maximum length, because it must grow while the memory is full.
-func sharedBucketBytes(part *limit.Part) int {
-	return reservedEntryBytes + part.ExtraBytes(limit.State{}, math.MaxInt64)
-}
+// isLong reports whether a log, which may be nil, has outgrown its reserved memory.
+func isLong(log *limit.Log) bool { return log != nil && len(*log) > reservedLogLen }
 
 // makeRoom reports whether the given number of bytes is available for buckets of the rule that id
 // belongs to. If necessary, it removes some full buckets first.
@@ -88,7 +84,7 @@ func (s *Store) hasRoom(id Digest, bytes int, p memoryFactor) bool {
 // hasRoomToGrow reports whether the bucket with this id may become next, whose log may be longer.
 // It may remove entries, like makeRoom. The room for a new entry is the caller's concern.
 func (s *Store) hasRoomToGrow(sh *shard, id Digest, next limit.Bucket, p memoryFactor, now int64) bool {
-	if next.Log == nil || isShared(id) {
+	if !isLong(next.Log) || isShared(id) {
 		return true
 	}
 	stored := s.load(sh, sh.find(id))
@@ -118,7 +114,7 @@ func (s *Store) undoChargesWithoutRoom(sh *shard, k keyBuckets, now int64) (inde
 // hasRoomForPenalty reports whether the penalty bucket b can be stored. Unlike a limit, a penalty
 // never falls back to a shared bucket, where a few denials would lock out all keys that share it.
 func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64) bool {
-	if !b.isDirty || b.after.IsFull(now) || sh.find(b.id) != nil {
+	if b.after.IsFull(now) || sh.find(b.id) != nil {
 		return true
 	}
 	return !k.isShared && s.makeRoom(sh, b.id, bucketBytes(b.part, b.after.State), knownKeyFactor, now)

@@ -2,13 +2,12 @@ package store_test
 
 import (
 	"errors"
-	"runtime"
 	"strconv"
 	"testing"
 
-	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // slidingLog returns the Spec of a sliding log.
@@ -91,14 +90,52 @@ func TestFloodsOfLongLogs(t *testing.T) {
 			sender := newStore(0)
 			take(t, sender, long, "bob", 900, 0)
 			transfer(t, sender, s, "bob", 0) // fails without room for the copy
-			for i := range 200 {
-				r := store.Request{Rule: long, Digest: otherRule(1, strconv.Itoa(i)), Tokens: 100}
-				if v := ask(t, s, r, 0); !v.Allowed || s.Stats().Shared > 0 {
-					t.Fatalf("key %d of another rule: %+v, want allowed by a bucket of its own", i, v)
-				}
-			}
-			runtime.KeepAlive(s)
+			wantRoomForAnotherRule(t, s)
 		})
+	}
+}
+
+// Invented keys also fill the shared logs. Those take up to 9 MB whatever the memory, so this test
+// has the memory of a default node.
+func TestInventedKeysWithLongLogs(t *testing.T) {
+	size.Nightly(t)
+	const maxBytes = 112 << 20
+	for name, tt := range map[string]struct {
+		rule           *limit.Rule
+		keys, requests int
+		tokens         int64
+	}{
+		"one token each": {newRule(t, 0, longLog), 1_500_000, 1, 1},
+		"many tokens":    {newRule(t, 0, longLog), 100_000, 2, 433},
+		"penalties":      {newRule(t, 1, tokenBucket(1, day), longLog), 400_000, 30, 1},
+	} {
+		before := heap()
+		s, logins := newStore(maxBytes), newRule(t, 0, slidingLog(10, minute))
+		take(t, s, logins, "alice", 1, 0)
+		for i := range tt.keys * tt.requests {
+			take(t, s, tt.rule, strconv.Itoa(i/tt.requests), tt.tokens, 0)
+		}
+		grown, stats := heap()-before, s.Stats()
+		t.Logf("%s: the heap grows by %d MiB", name, grown>>20)
+		if grown > maxBytes || stats.Shared == 0 {
+			t.Errorf("%s: stats %+v; want shared buckets, and a heap of at most %d MiB", name, stats, maxBytes>>20)
+		}
+		if v := take(t, s, logins, "alice", 9, 0); !v.Allowed {
+			t.Errorf("%s: a known key with a short log: %+v", name, v)
+		}
+		wantRoomForAnotherRule(t, s)
+	}
+}
+
+// wantRoomForAnotherRule checks that the new keys of another rule get long logs of their own.
+func wantRoomForAnotherRule(t *testing.T, s *store.Store) {
+	t.Helper()
+	rule, before := newRule(t, 0, longLog), s.Stats().Overflow
+	for i := range 200 {
+		ask(t, s, store.Request{Rule: rule, Digest: otherRule(1, strconv.Itoa(i)), Tokens: 100}, 0)
+	}
+	if n := s.Stats().Overflow - before; n > 0 {
+		t.Errorf("%d keys of another rule found no room", n)
 	}
 }
 
@@ -199,7 +236,7 @@ func TestCopiesOfGrownLogs(t *testing.T) {
 	owner, standby, small, rule := newStore(1<<20), newStore(1<<20), newStore(smallBytes), newRule(t, 0, longLog)
 	sendAll := func(to *store.Store) (err error) {
 		for partition := range partitions {
-			err = errors.Join(err, to.Replace(partition, owner.AppendCopy(nil, partition, 0), false, clock.Instant(0)))
+			err = errors.Join(err, to.Replace(partition, owner.AppendCopy(nil, partition, 0), false, 0))
 		}
 		return err
 	}
