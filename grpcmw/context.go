@@ -30,6 +30,7 @@ func FromContext(ctx context.Context) (nearest Decided) {
 
 // SetCost sets the true cost of the call with this context, in tokens. The cost counts under all
 // limits with the [CostByHandler] option, and replaces their advance charge. The last call of
-// SetCost before the handler returns takes effect. SetCost is for handlers, and safe for concurrent
-// use.
+// SetCost before the handler returns takes effect. A negative cost means that the cost is unknown,
+// and is ignored: the estimate or an earlier cost stays. SetCost is for handlers, and safe for
+// concurrent use.
 func SetCost(ctx context.Context, tokens int64) { middleware.SetCost[*Call](ctx, tokens) }

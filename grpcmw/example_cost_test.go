@@ -21,8 +21,9 @@ type model struct {
 }
 
 func (model) UnaryCall(ctx context.Context, question *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
-	tokens := int64(question.ResponseSize)
-	grpcmw.SetCost(ctx, tokens)
+	if tokens := int64(question.ResponseSize); tokens > 0 { // otherwise the estimate stays
+		grpcmw.SetCost(ctx, tokens)
+	}
 	return &testgrpc.SimpleResponse{}, nil
 }
 

@@ -14,31 +14,40 @@ import (
 )
 
 // An export costs a token for each row. Before the rows are known, a request is charged one token.
-// The second export leaves a debt of 40 tokens, which take 24 seconds.
+// That estimate stays if the response doesn't tell its rows. The last allowed export leaves a debt of
+// 41 tokens, which take 25 seconds.
 func ExampleCostAfter() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	export := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Rows", "70") })
+	export := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/stream" {
+			w.Header().Set("Rows", "70")
+		}
+	})
 	rows := func(_ int, header http.Header) int64 {
-		n, _ := strconv.ParseInt(header.Get("Rows"), 10, 64)
+		n, err := strconv.ParseInt(header.Get("Rows"), 10, 64)
+		if err != nil {
+			return -1 // unknown
+		}
 		return n
 	}
 	limits := httpmw.New(node, httpmw.ClientIP())
 	handler := limits.Rule("export", "100/minute", httpmw.CostAfter(rows)).Wrap(export)
 
-	for _, path := range []string{"/1", "/2", "/3"} {
+	for _, path := range []string{"/stream", "/1", "/2", "/3"} {
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		fmt.Println(path, w.Code, w.Header().Get("RateLimit"))
 	}
 
 	// Output:
-	// /1 200 "100 per 1 minute";r=30;t=1
-	// /2 200 "100 per 1 minute";r=0;t=25
-	// /3 429 "100 per 1 minute";r=0;t=25
+	// /stream 200 "100 per 1 minute";r=99;t=1
+	// /1 200 "100 per 1 minute";r=29;t=1
+	// /2 200 "100 per 1 minute";r=0;t=26
+	// /3 429 "100 per 1 minute";r=0;t=26
 }
 
 // Requests for pages that don't exist are counted afterwards. So any number of other requests can

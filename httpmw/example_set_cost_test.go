@@ -13,8 +13,8 @@ import (
 )
 
 // A language model tells its tokens only after the answer. Each request is charged an estimate of
-// 100 tokens. Afterwards the true cost replaces the estimate. The second answer is expensive, so
-// the third request must wait until the debt is paid.
+// 100 tokens. Afterwards the true cost replaces the estimate, if it is known. The third answer is
+// expensive, so the next request must wait until the debt is paid.
 func ExampleSetCost() {
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
 	if err != nil {
@@ -25,10 +25,12 @@ func ExampleSetCost() {
 	limits := httpmw.New(node, httpmw.ClientIP())
 	llm := limits.Rule("llm", "1000/hour", httpmw.Cost(100), httpmw.CostByHandler())
 	ask := llm.Wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		httpmw.SetCost(r.Context(), costs[r.URL.Path])
+		if tokens, ok := costs[r.URL.Path]; ok { // otherwise the estimate stays
+			httpmw.SetCost(r.Context(), tokens)
+		}
 	}))
 
-	for _, path := range []string{"/short", "/long", "/short"} {
+	for _, path := range []string{"/short", "/unknown", "/long", "/short"} {
 		w := httptest.NewRecorder()
 		ask.ServeHTTP(w, httptest.NewRequest("POST", path, nil))
 		after, _ := time.ParseDuration(w.Header().Get("Retry-After") + "s")
@@ -37,6 +39,7 @@ func ExampleSetCost() {
 
 	// Output:
 	// /short 200 0s
+	// /unknown 200 0s
 	// /long 200 0s
-	// /short 429 36m0s
+	// /short 429 42m0s
 }

@@ -44,6 +44,16 @@ func backgroundTransport(node *cluster.Node, model string) *outgoing.Transport {
 	return background
 }
 
+// askAndSettle asks a question, and replaces the estimate with the usage, if the answer has one.
+func askAndSettle(ctx context.Context, ask func(context.Context, string) (completion, error)) (completion, error) {
+	ctx, settle := outgoing.WithSettle(ctx)
+	answer, err := ask(ctx, "Why do fish swim in shoals?")
+	if err == nil && answer.Usage.TotalTokens > 0 {
+		err = settle(answer.Usage.TotalTokens)
+	}
+	return answer, err
+}
+
 // A provider of language models limits tokens, requests and parallel calls. A call is charged an
 // estimate, and then its true cost.
 func ExampleWithSettle() {
@@ -74,11 +84,7 @@ func ExampleWithSettle() {
 		return answer, err
 	}
 
-	ctx, settle := outgoing.WithSettle(ctx)
-	answer, err := ask(ctx, "Why do fish swim in shoals?")
-	if err == nil {
-		err = settle(answer.Usage.TotalTokens)
-	}
+	answer, err := askAndSettle(ctx, ask)
 	fmt.Println(answer.Usage.TotalTokens, err)
 
 	photo := strings.Repeat("AAAA", 100_000) // 300 KB in base64

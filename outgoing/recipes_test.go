@@ -90,16 +90,17 @@ func overGRPC(t *testing.T, node *cluster.Node, provider action) action {
 	}
 }
 
-// toModel returns the recipe for language models, for calls with a true cost in tokens.
+// toModel returns the recipe for language models, for calls that report a usage of cost tokens. A
+// cost of 0 is a missing usage.
 func toModel(size int, cost int64) recipe {
 	return func(_ *testing.T, node *cluster.Node, provider action) action {
 		ask := post(modelTransport(node, "large"), 30*time.Second, size, provider)
 		return func(ctx context.Context) error {
-			ctx, settle := outgoing.WithSettle(ctx)
-			if err := ask(ctx); err != nil {
-				return err
-			}
-			return settle(cost)
+			_, err := askAndSettle(ctx, func(ctx context.Context, _ string) (answer completion, err error) {
+				answer.Usage.TotalTokens = cost
+				return answer, ask(ctx)
+			})
+			return err
 		}
 	}
 }
@@ -153,6 +154,27 @@ func (c *callers) offer(perSecond float64, d time.Duration) (answers float64) {
 		time.Sleep(time.Duration((0.5 + c.random.Float64()) / perSecond * float64(time.Second)))
 	}
 	return float64(c.answers.Load() - before)
+}
+
+// Streams that report no usage are paced by their estimates.
+func TestRecipeForModelsWithoutUsage(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		const promptBytes, estimate, perMinute, minutes = 6000, 2000, 90_000, 10
+		var calls atomic.Int64
+		call := toModel(promptBytes, 0)(s.T, s.Replicas[0].Node, func(ctx context.Context) error {
+			calls.Add(1)
+			return working(300 * time.Millisecond)(ctx)
+		})
+		for end := time.Now().Add(minutes * time.Minute); time.Now().Before(end); {
+			if err := call(s.Context()); err != nil {
+				s.Fatal(err)
+			}
+		}
+		const most = (1+minutes)*perMinute + estimate // with the burst, and the call that ends late
+		if tokens := calls.Load() * estimate; tokens > most || tokens < minutes*perMinute {
+			s.Errorf("the provider worked on %d tokens, want %d to %d", tokens, minutes*perMinute, most)
+		}
+	})
 }
 
 // Under any overload, the answers that come in time reach 90 % of what the limit permits.

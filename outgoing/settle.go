@@ -14,11 +14,12 @@ import (
 //
 //	ctx, settle := outgoing.WithSettle(ctx)
 //	completion, err := client.Chat.Completions.New(ctx, question)
-//	if err == nil {
+//	if err == nil && completion.Usage.TotalTokens > 0 {
 //		err = settle(completion.Usage.TotalTokens)
 //	}
 //
-// Without Cost, settle does nothing.
+// If the usage is missing, don't call settle, so that the estimate stays: 0 makes the call free, and
+// a negative number is an error. Without Cost, settle does nothing.
 //
 // If an SDK sends several requests with the context, settle applies to the last one. It does
 // nothing if that request got its tokens back, if none was sent, or if it was settled before.

@@ -125,7 +125,7 @@ func TestOpenAI(t *testing.T) {
 						completion, err := client.Chat.Completions.New(ctx, openai.ChatCompletionNewParams{
 							Model: "model", Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("Why?")},
 						})
-						if err == nil {
+						if err == nil && completion.Usage.TotalTokens > 0 {
 							err = settle(completion.Usage.TotalTokens)
 						}
 						if err != nil {
