@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -302,4 +303,22 @@ func dial(t *testing.T, provider testgrpc.TestServiceServer, limit *outgoing.Int
 		s.Stop()
 	})
 	return conn, s
+}
+
+// Calls of all accounts would share the empty key, so they fail before they reach the provider.
+func TestInterceptorRefusesAnEmptyKey(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		limit := &outgoing.Interceptor{Limiter: node, Rule: bucket.MustRule("provider", "9/second"), Key: func(context.Context, string) string { return "" }}
+		client, _ := connect(t, handler{serve: func(context.Context) error {
+			t.Error("the call reached the provider")
+			return nil
+		}}, limit)
+		_, unaryErr := unary(t.Context(), client)
+		_, streamErr := client.FullDuplexCall(t.Context())
+		for _, err := range []error{unaryErr, streamErr} {
+			if err == nil || !strings.Contains(err.Error(), "empty key; it can't see metadata") {
+				t.Errorf("error = %v, want one about the empty key", err)
+			}
+		}
+	})
 }
