@@ -43,6 +43,7 @@ func (n *Node) refund(ctx context.Context, s settlement) (bucket.Decision, error
 		// after it.
 		a := f.attemptChange(ctx)
 		if a.result != decided {
+			n.ignoredRefunds.Add(f.tokensToRefund())
 			return bucket.Decision{}, bucket.ErrNoOwner
 		}
 		return s.decision(a.verdict), nil

@@ -144,6 +144,39 @@ func TestLimitsOverReplicas(t *testing.T) {
 	})
 }
 
+// A negative hit is tried only once. If it is lost in a crash, the metrics count it.
+func TestLostNegativeHitsAreCounted(t *testing.T) {
+	for name, source := range map[string]envoyrls.Source{
+		"Config": config(t, fleetConfig),
+		"Rules":  ruleSource(t, "rules: {edge/tenant: 25/hour fixed aligned}"),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			const tenants = 30
+			all := replicas(t, 3, source)
+			survivor := all[0]
+			sendToEach := func(hits uint64, areNegative bool) (remaining int64) {
+				for i := range tenants {
+					r := withHits(hits, request("edge", fmt.Sprint("tenant=", i)))
+					r.Descriptors[0].IsNegativeHits = areNegative
+					response, err := survivor.client.ShouldRateLimit(t.Context(), r)
+					ok(t, err)
+					remaining += int64(response.Statuses[0].LimitRemaining)
+				}
+				return remaining
+			}
+			sendToEach(10, false)
+			time.Sleep(time.Second)
+			all[2].host.Crash()
+			sendToEach(3, true)
+			time.Sleep(15 * time.Second) // for the takeover
+			lost := tenants*(25-10+3) - sendToEach(0, false)
+			if counted := survivor.Metrics().IgnoredRefunds; lost == 0 || counted != lost {
+				t.Errorf("%s: %d tokens are lost, and IgnoredRefunds is %d; want the same number above 0", name, lost, counted)
+			}
+		})
+	}
+}
+
 // After a crash, the other replicas answer within the deadline, and know the usage.
 func TestCrashOfAReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

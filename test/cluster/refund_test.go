@@ -136,6 +136,9 @@ func TestNegativeAdjustIsTriedOnce(t *testing.T) {
 		if left := owner.Left(rule, key); left != 50 || !errors.Is(err, bucket.ErrNoOwner) {
 			t.Errorf("%d tokens are left after %v, want 50", left, err)
 		}
+		if ignored := asker.Metrics().IgnoredRefunds; ignored != 10 {
+			t.Errorf("Metrics().IgnoredRefunds = %d, want 10", ignored)
+		}
 	})
 }
 
