@@ -43,6 +43,9 @@ func printRule(w io.Writer, rule *bucket.Rule) {
 	fmt.Fprintln(w, rule)
 	for _, e := range exception.List(rule) {
 		fmt.Fprintf(w, "  except for %q: %v\n", e.Key, e.Change)
+		if err := checkFit(rule, e); err != nil {
+			fmt.Fprintf(w, "  warning: this exception has no effect here: %v\n", err)
+		}
 		if key := keyOfClient(e.Key); key != e.Key {
 			fmt.Fprintf(w, "  warning: this exception won't match its client, whose key is %q; use that key\n", key)
 		}
@@ -60,6 +63,24 @@ func printRule(w io.Writer, rule *bucket.Rule) {
 				"for a quota add \"calendar\", or else use a smaller burst\n", l, 2*uint64(l.Count))
 		}
 	}
+}
+
+// checkFit returns an error if an exception doesn't fit the limits of a rule or a plan. There is no
+// error if another exception for the same key does, because that is the remedy.
+func checkFit(rule *bucket.Rule, e exception.Exception) error {
+	_, err := rule.Apply(e.Change)
+	if err == nil {
+		return nil
+	}
+	for _, other := range exception.List(rule) {
+		if other.Key != e.Key {
+			continue
+		}
+		if _, err := rule.Apply(other.Change); err == nil {
+			return nil
+		}
+	}
+	return err
 }
 
 // keyOfClient returns the key under which the sidecar counts an address, a small IPv6 network or a

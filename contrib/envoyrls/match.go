@@ -158,6 +158,21 @@ func joinKey(values []string) string {
 	return strings.Join(escaped, "/")
 }
 
+// splitKey is the inverse of joinKey for n values. If key doesn't consist of n values, the result
+// has another length.
+func splitKey(key string, n int) (values []string) {
+	switch {
+	case n == 1:
+		return []string{key}
+	case key == "":
+		return nil
+	}
+	for value := range strings.SplitSeq(key, "/") {
+		values = append(values, unescape(value))
+	}
+	return values
+}
+
 // escaper percent-encodes the separators used in rule names.
 var escaper = strings.NewReplacer("%", "%25", "/", "%2F", "=", "%3D")
 

@@ -123,7 +123,7 @@ func newRuleIndex(set *rules.Set) *ruleIndex {
 		if !strings.Contains(rule.Name(), "/") {
 			continue
 		}
-		if err := cmp.Or(checkLimits(rule), x.add(rule)); err != nil {
+		if err := cmp.Or(checkLimits(rule), x.add(rule), checkExceptions(rule)); err != nil {
 			x.problems[rule.FullName()] = err
 		}
 	}

@@ -8,12 +8,13 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/middleware/clientaddr"
 )
 
-// Check returns an error for each rule that can never match a descriptor or that Envoy can't
-// enforce, keyed by the rule's full name. Each error suggests a fix. Check ignores rules without a
-// "/" in their names.
+// Check returns an error for each rule that can never match a descriptor, that Envoy can't enforce,
+// or that has an exception which no descriptor can match. The errors are keyed by the rule's full
+// name, and each suggests a fix. Check ignores rules without a "/" in their names.
 func Check(set *rules.Set) map[string]error { return newRuleIndex(set).problems }
 
 func neverMatches(format string, args ...any) error {
@@ -37,6 +38,58 @@ func checkLimits(rule *bucket.Rule) error {
 func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	if _, ok := set.Rule(plan.Name()); !ok {
 		return neverMatches("it is the plan %q of a missing rule; add the rule %q, or write an @ in a value as %%40", plan.Plan(), plan.Name())
+	}
+	return nil
+}
+
+// checkExceptions returns an error for the first exception of a rule that no descriptor can match.
+// The error doesn't quote the exception's key, which may be a credential.
+func checkExceptions(rule *bucket.Rule) error {
+	keys := keysWithoutValue(rule.Name())
+	for _, e := range exception.List(rule) {
+		if err := checkExceptionKey(keys, e.Key); err != nil {
+			return fmt.Errorf("its exception %q has no effect: %w", e.Change, err)
+		}
+	}
+	return nil
+}
+
+// keysWithoutValue returns the keys in a rule's name whose values form the limiter key.
+func keysWithoutValue(name string) (keys []string) {
+	_, path, _ := strings.Cut(name, "/")
+	for level := range strings.SplitSeq(path, "/") {
+		if !strings.Contains(level, "=") {
+			keys = append(keys, unescape(level))
+		}
+	}
+	return keys
+}
+
+// checkExceptionKey returns an error if no values of the entries with these keys have a limiter key
+// that an exception for text covers.
+func checkExceptionKey(keys []string, text string) error {
+	if len(keys) == 0 && text != "" {
+		return errors.New("each key in the rule's name has a value, so all descriptors share one bucket; remove a value from the name")
+	}
+	hasEscapes := strings.Contains(text, "%") // Network mistakes them for the zone of an IPv6 address
+	if !hasEscapes && exception.Network(text).IsValid() {
+		if len(keys) == 1 {
+			return nil
+		}
+		return errors.New("an address or a network matches only if exactly one key in the rule's name has no value; add a rule with the address in its name")
+	}
+	values := splitKey(text, len(keys))
+	if len(values) != len(keys) {
+		return fmt.Errorf(`its key must have one value for each of %q, with "/" between them; write a slash in a value as %%2F`, keys)
+	}
+	for i, key := range keys {
+		if key == "remote_address" && !isClientAddress(values[i]) {
+			return errors.New("the value of remote_address is not an IP address; write an address, or a network as the whole key")
+		}
+		values[i] = keyOfValue(canonicalValue(key, values[i]))
+	}
+	if joinKey(values) != text {
+		return errors.New("its key isn't normalized as the values of descriptors are; for example, write paths and hosts in lower case, and a token without Bearer")
 	}
 	return nil
 }

@@ -131,6 +131,47 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+// Check warns of an exception exactly if it misses the descriptor that it was written for.
+func TestCheckOfExceptions(t *testing.T) {
+	const two, login = "d/remote_address/path", "remote_address=10.0.0.1 path=/Login"
+	for _, tt := range []struct{ rule, key, descriptor, warning string }{
+		{two, "10.0.0.0/8", login, "exactly one key"},
+		{two, "10.0.0.1", login, "exactly one key"},
+		{two, "10.0.0.0%2F8/%2Flogin", login, "not an IP address"},
+		{two, "10.0.0.1//login", login, "one value for each"},
+		{two, "10.0.0.1/%2FLogin", login, "lower case"},
+		{two, "10.0.0.1/%2flogin", login, "normalized"},
+		{two, "10.0.0.1/%2Flogin", login, ""},
+		{two, "2001:db8::1/%2Fa", "remote_address=2001:db8::1 path=/a", "normalized"},
+		{two, "2001:db8::%2F64/%2Fa", "remote_address=2001:db8::1 path=/a", ""},
+		{two + "@gold", "10.0.0.0/8", login + " shoal_plan=gold", "exactly one key"},
+		{two + "@gold", "10.0.0.1/%2Flogin", login + " shoal_plan=gold", ""},
+		{two + "=%2Flogin", "10.0.0.0/8", login, ""},
+		{two + "=%2Flogin", "10.0.0.*", login, "not an IP address"},
+		{"d/remote_address", "2001:db8::/32", "remote_address=2001:db8::1", ""},
+		{"d/path", "/login", "path=/Login", ""},
+		{"d/path", "/Login", "path=/Login", "lower case"},
+		{"d/host", "example.com:443", "host=example.com:443", "normalized"},
+		{"d/user", "Ann/B=1%", "user=Ann/B=1%", ""},
+		{"d/user/team", "Ann", "user=Ann team=a", "one value for each"},
+		{"d/user=ann", "ann", "user=ann", "share one bucket"},
+	} {
+		name, _, _ := strings.Cut(tt.rule, "@")
+		file := fmt.Sprintf("rules: {%q: 0/day, %q: 0/day}\nexceptions: {%q: {%q: mode off}}", name, name+"@gold", tt.rule, tt.key)
+		problem := envoyrls.Check(parse(t, file))[tt.rule]
+		if (problem == nil) != (tt.warning == "") || !strings.Contains(fmt.Sprint(problem), tt.warning) {
+			t.Errorf("Check(%s with an exception for %s) = %v, want %q", tt.rule, tt.key, problem, tt.warning)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			s := service(t, newNode(t), ruleSource(t, file), envoyrls.Options{})
+			answer := text(s.ShouldRateLimit(t.Context(), request("d", tt.descriptor)))
+			if hasEffect := answer != denied; hasEffect != (tt.warning == "") {
+				t.Errorf("%s with an exception for %s: the answer is %s", tt.rule, tt.key, answer)
+			}
+		})
+	}
+}
+
 // Rules that Envoy can't enforce let no request pass early, and hide no denial.
 func TestQueuesAndConcurrencyLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestCheckWarnsOfExceptionsWithoutEffect(t *testing.T) {
+	const plans = "rules: {api: 100/day fixed, api@gold: 1000/hour fixed}\nexceptions: "
+	for file, want := range map[string]string{ // the rule under which the warning appears
+		plans + "{api: {mallory: 0/day fixed}}":                                    "api@gold",
+		plans + "{api: {mallory: 0/hour fixed}}":                                   "api",
+		plans + "{api: {mallory: 0/day fixed}, api@gold: {eve: 0/hour fixed}}":     "api@gold",
+		plans + "{api: {mallory: 0/day fixed}, api@gold: {mallory: 0/hour fixed}}": "",
+		plans + "{api: {acme: mode off}}":                                          "",
+
+		"rules: {d/remote_address/path: 5/hour}\nexceptions: {d/remote_address/path: {10.0.0.0/8: mode off}}": "d/remote_address/path",
+	} {
+		var out strings.Builder
+		if err := check([]string{write(t, file)}, &out); err != nil {
+			t.Fatal(err)
+		}
+		var rule, got string
+		for line := range strings.Lines(out.String()) {
+			switch {
+			case !strings.HasPrefix(line, " "):
+				rule, _, _ = strings.Cut(line, ":")
+			case strings.Contains(line, "has no effect"):
+				got += strings.Trim(rule, `"`)
+			}
+		}
+		if got != want {
+			t.Errorf("check(%q) warns under %q, want under %q:\n%s", file, got, want, &out)
+		}
+	}
+}
