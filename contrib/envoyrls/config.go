@@ -52,13 +52,15 @@ type Config struct {
 	domains  map[string]*tree
 	rules    []*bucket.Rule
 	warnings []error
+	mode     bucket.Mode // the mode that the options give to all rules
 }
 
 // ParseConfig reads the content of one file with one domain. name is the name of the file in
 // errors. All rules get the options, such as bucket.WithFailurePolicy.
-// bucket.WithMode(bucket.Shadow) is the global shadow mode of envoyproxy/ratelimit. The error joins
-// a *rules.Error, with its line, for each of the first 100 problems. Anything that
-// envoyproxy/ratelimit ignores is not an error; see Config.Warnings.
+// bucket.WithMode(bucket.Shadow) is the global shadow mode of envoyproxy/ratelimit, so the mode
+// also applies to a descriptor's own limit. The error joins a *rules.Error, with its line, for each
+// of the first 100 problems. Anything that envoyproxy/ratelimit ignores is not an error; see
+// Config.Warnings.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)
 	b.addFile(name, data)
@@ -116,7 +118,7 @@ func readFile(path string) ([]byte, error) {
 // Find implements Source.
 func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry) (Match, bool) {
 	m, known := search(c.domains, domain, entries)
-	m.fromConfig = true
+	m.fromConfig, m.configMode = true, c.mode
 	return m, known
 }
 

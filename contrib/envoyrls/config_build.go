@@ -38,8 +38,18 @@ func (b *builder) config() (*Config, error) {
 	if err := b.err(); err != nil {
 		return nil, err
 	}
-	b.result.warnings = b.warnings
+	b.result.warnings, b.result.mode = b.warnings, modeOf(b.options)
 	return &b.result, nil
+}
+
+// modeOf returns the mode that the options give to a rule.
+func modeOf(options []bucket.RuleOption) bucket.Mode {
+	largest := alignedWindow(math.MaxUint32, units[0].per) // fits any slack that a file's limit fits
+	rule, err := bucket.NewRule("mode", []bucket.Limit{largest}, options...)
+	if err != nil { // the builder reports invalid options for each limit of the files
+		return bucket.Enforce
+	}
+	return rule.Mode()
 }
 
 // addFile parses a file and adds its descriptors to the Config.

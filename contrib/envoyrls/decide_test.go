@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	envoytype "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -241,6 +242,40 @@ func TestOverrides(t *testing.T) {
 		elsewhere.Domain = "d"
 		expect(t, trial, elsewhere, "OK: OK 0")
 	})
+}
+
+// As in envoyproxy/ratelimit, the global shadow mode covers a descriptor's own limit, and the
+// shadow_mode of the rule that it replaces doesn't.
+func TestModeOfAConfigCoversOwnLimits(t *testing.T) {
+	const text = `{domain: d, descriptors: [{key: a, shadow_mode: true, rate_limit: {unit: hour, requests_per_unit: 1000}}]}`
+	for name, tt := range map[string]struct {
+		options []bucket.RuleOption
+		refused int
+	}{
+		"enforced":          {nil, 25},
+		"with slack":        {[]bucket.RuleOption{bucket.WithSlack(100)}, 25}, // too much for the own limit
+		"shadow":            {[]bucket.RuleOption{bucket.WithMode(bucket.Shadow)}, 0},
+		"shadow with slack": {[]bucket.RuleOption{bucket.WithMode(bucket.Shadow), bucket.WithSlack(100)}, 0},
+		"off":               {[]bucket.RuleOption{bucket.WithMode(bucket.Off)}, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := service(t, newNode(t), config(t, text, tt.options...), envoyrls.Options{})
+			for _, descriptor := range []string{"a=1", "unmatched=1"} {
+				r, refused := request("d", descriptor), 0
+				r.Descriptors[0].Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 5, Unit: envoytype.RateLimitUnit_HOUR}
+				for range 30 {
+					response, err := s.ShouldRateLimit(t.Context(), r)
+					ok(t, err)
+					if response.OverallCode != rls.RateLimitResponse_OK {
+						refused++
+					}
+				}
+				if refused != tt.refused {
+					t.Errorf("%s, %s: %d of 30 requests are refused, want %d", name, descriptor, refused, tt.refused)
+				}
+			}
+		})
+	}
 }
 
 // With a rules file, all matching keys are searched, and names can have escapes.

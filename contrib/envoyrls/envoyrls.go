@@ -98,8 +98,9 @@ type Match struct {
 	// descriptor is not over its limit.
 	Metadata *structpb.Struct
 
-	fromConfig     bool // the descriptor is decided as in envoyproxy/ratelimit
-	hasUnknownPlan bool // the descriptor names a plan that Rule doesn't have
+	fromConfig     bool        // the descriptor is decided as in envoyproxy/ratelimit
+	configMode     bucket.Mode // the mode of all rules of the Config, if fromConfig is set
+	hasUnknownPlan bool        // the descriptor names a plan that Rule doesn't have
 }
 
 // Options configures a Service. The zero value has useful defaults.

@@ -139,13 +139,16 @@ func (s *Service) inlineRule(domain string, entries []*common.RateLimitDescripto
 	return rule
 }
 
-// inlineRuleOptions returns the options for a descriptor's own limit, which replaces m. If m's rule
-// comes from a rules file and is in shadow mode or off, the limit inherits that mode.
+// inlineRuleOptions returns the options for a descriptor's own limit, which replaces m. The limit
+// inherits the modes shadow and off from a Config as a whole, or from m's rule in a rules file.
 func (s *Service) inlineRuleOptions(m Match) []bucket.RuleOption {
-	if m.Rule == nil || m.fromConfig {
-		return s.options.Override
+	mode := bucket.Enforce
+	switch {
+	case m.fromConfig:
+		mode = m.configMode
+	case m.Rule != nil:
+		mode = s.middleware.InForce(m.Rule, m.Key).Mode()
 	}
-	mode := s.middleware.InForce(m.Rule, m.Key).Mode()
 	if mode == bucket.Enforce {
 		return s.options.Override
 	}
