@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/shoal-dev/shoal/internal/location"
 )
 
 // ConfigFromEnv returns the configuration that the environment describes, so that the same program
@@ -198,8 +200,8 @@ func editDistance(a, b string) int {
 func parseText(text string) (string, error) { return text, nil }
 
 func parseDir(text string) (Storage, error) {
-	if strings.Contains(text, "://") {
-		return nil, errors.New("is a URL; use a directory, or set Config.Snapshots to a Storage, such as that of package contrib/sqlstorage")
+	if !location.IsDirectory(text) {
+		return nil, errors.New("looks like a URL or a connection string; use the absolute path of a directory, or set Config.Snapshots to a Storage, such as that of package contrib/sqlstorage")
 	}
 	return Dir(text), nil
 }

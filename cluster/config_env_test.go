@@ -119,6 +119,7 @@ func TestAllWrongVariablesAreReported(t *testing.T) {
 		{"SHOAL_INSECURE=yes", "SHOAL_REQUEST_TIMEOUT=50", "SHOAL_MAX_MEMORY=64m", "SHOAL_TOP_KEYS=many", "SHOAL_SECRET=too short"},
 		{"SHOAL_REQUEST_TIMEOUT=1h", "SHOAL_MAX_MEMORY=64", "SHOAL_NAME=a b", "SHOAL_BIND=7946", "SHOAL_SEEDS=a,fd00::1:7946"},
 		{"SHOAL_MAX_MEMORY=99999999999Gi", "SHOAL_SNAPSHOTS=s3://bucket", "SHOAL_SECRET_FILE=" + envSecret, "SHOAL_DIGEST_KEY_FILE=" + secretFile(t, "\n")},
+		{"SHOAL_SNAPSHOTS=host=db password=" + envSecret},
 		{"SHOAL_MAX_MEMORY=17179869185Gi"}, // 1Gi after an overflow
 		{"SHOAL_SECRET=" + envSecret, "SHOAL_SECRET_FILE=" + secretFile(t, envSecret)},
 	} {

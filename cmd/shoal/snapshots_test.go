@@ -22,7 +22,20 @@ func TestBadSnapshotSettings(t *testing.T) {
 		{"ann:hunter2@db:5432/app", "", "not a valid PostgreSQL URL"},
 		{"host=db user=ann password=hunter2", "", "not a valid PostgreSQL URL"},
 		{"ann:hunter2@tcp(db)/app", "", "not a valid PostgreSQL URL"},
+		{`{"host": "db", "password": "hunter2"}`, "", "not a valid PostgreSQL URL"},
+		{"postgres://ann@db/app?password=a&hunter2", "", "PGPASSWORD"},
+		{"postgres://ann@db/app?password=a&hunter2=b&sslmode=perhaps", "", "PGPASSWORD"},
+		{"postgres://ann@db/app?sslmode=require?password=hunter2", "", "PGPASSWORD"},
+		{"postgres://ann@db/app?sslrootcert=/ca.pem;Pwd=hunter2", "", "PGPASSWORD"},
+		{"postgres://ann@db/app%3Fpassword%3Dhunter2?sslmode=perhaps", "", "PGPASSWORD"},
+		{"postgres://ann@db/app&password=hunter2", "", "begin the parameters with ?"},
+		{"postgres://ann@db/app;Password=hunter2", "", "begin the parameters with ?"},
+		{"postgres://ann@db/app%3Fpassword%3Dhunter2", "", "begin the parameters with ?"},
+		{"postgres://ann@db&password=hunter2", "", "begin the parameters with ?"},
+		{"postgres://ann@db,db2&password=hunter2", "", "begin the parameters with ?"},
+		{"postgres://db/app?user=ann%20password%3Dhunter2", "", "begin the parameters with ?"},
 		{"/var/lib/shoal", "api", "has no effect"},
+		{`C:\Users\ann@corp\shoal`, "api", "has no effect"},
 	} {
 		t.Setenv(snapshotsVariable, tt.location)
 		t.Setenv(namespaceVariable, tt.namespace)
@@ -34,13 +47,18 @@ func TestBadSnapshotSettings(t *testing.T) {
 }
 
 func TestEncodedPassword(t *testing.T) {
-	const location, want = "postgres://ann:%23%3F%2F%40@db/app", "#?/@"
-	config, err := parseDatabaseURL(location)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if config.Password != want {
-		t.Errorf("parseDatabaseURL(%q).Password = %q, want %q", location, config.Password, want)
+	for location, want := range map[string]string{
+		"postgres://ann:%23%3F%2F%40@db/app":                   "#?/@",
+		"postgres://ann:password=a@db/app":                     "password=a",
+		"postgres://ann@db/app?password=a%26b&sslmode=require": "a&b",
+	} {
+		config, err := parseDatabaseURL(location)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if config.Password != want {
+			t.Errorf("parseDatabaseURL(%q).Password = %q, want %q", location, config.Password, want)
+		}
 	}
 }
 

@@ -1,0 +1,26 @@
+// Package location tells whether the location of the snapshots is a directory. A connection string
+// that is mistaken for one would replace the database with a directory whose name shows the
+// password.
+package location
+
+import (
+	"regexp"
+	"strings"
+)
+
+// IsDirectory reports whether text is a path, rather than a URL, a connection string or a secret in
+// JSON. A path that begins with a slash, a backslash, "./" or "../" may have the characters that are
+// typical of those. A Windows drive may come first. The result is the same on all platforms.
+func IsDirectory(text string) bool {
+	if strings.Contains(text, "://") || HasPassword(text) {
+		return false
+	}
+	path := regexp.MustCompile(`^[A-Za-z]:`).ReplaceAllString(text, "")
+	isExplicit := regexp.MustCompile(`^\.{0,2}[/\\]`).MatchString(path)
+	return isExplicit || !strings.ContainsAny(path, `:=@"'`)
+}
+
+// HasPassword reports whether text has a parameter with a password, such as password=a.
+func HasPassword(text string) bool {
+	return regexp.MustCompile(`(?i)(password|pwd)\s*(=|%3d)`).MatchString(text)
+}
