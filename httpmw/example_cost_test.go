@@ -26,6 +26,7 @@ func ExampleCostAfter() {
 		if r.URL.Path != "/stream" {
 			w.Header().Set("Rows", "70")
 		}
+		fmt.Fprintln(w, "some rows")
 	})
 	rows := func(_ int, header http.Header) int64 {
 		n, err := strconv.ParseInt(header.Get("Rows"), 10, 64)

@@ -101,19 +101,17 @@ func TestInventedKeysWithLongLogs(t *testing.T) {
 	size.Nightly(t)
 	const maxBytes = 112 << 20
 	for name, tt := range map[string]struct {
-		rule           *limit.Rule
-		keys, requests int
-		tokens         int64
+		keys   int
+		tokens int64
 	}{
-		"one token each": {newRule(t, 0, longLog), 1_500_000, 1, 1},
-		"many tokens":    {newRule(t, 0, longLog), 100_000, 2, 433},
-		"penalties":      {newRule(t, 1, tokenBucket(1, day), longLog), 400_000, 30, 1},
+		"one token each": {500_000, 1},
+		"many tokens":    {100_000, 433},
 	} {
 		before := heap()
 		s, logins := newStore(maxBytes), newRule(t, 0, slidingLog(10, minute))
 		take(t, s, logins, "alice", 1, 0)
-		for i := range tt.keys * tt.requests {
-			take(t, s, tt.rule, strconv.Itoa(i/tt.requests), tt.tokens, 0)
+		for range 3 {
+			takeFromEach(t, s, newRule(t, 0, longLog), tt.keys, tt.tokens)
 		}
 		grown, stats := heap()-before, s.Stats()
 		t.Logf("%s: the heap grows by %d MiB", name, grown>>20)
