@@ -78,7 +78,7 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		// client could start any amount of work. So pass a hang-up on only when this call returns.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(context.WithoutCancel(client))
-		defer context.AfterFunc(client, cancel)
+		defer func() { context.AfterFunc(client, cancel) }()
 	}
 	r = r.WithContext(ctx)
 	if r.Body != nil {
