@@ -8,16 +8,17 @@ import (
 	"strings"
 )
 
-// IsDirectory reports whether text is a path, rather than a URL, a connection string or a secret in
-// JSON. A path that begins with a slash, a backslash, "./" or "../" may have the characters that are
-// typical of those. A Windows drive may come first. The result is the same on all platforms.
+// IsDirectory reports whether text is a path, rather than a URL, a connection string, a secret in
+// JSON or an unexpanded $(VARIABLE). A path that begins with a slash, a backslash, "./" or "../" may
+// have the characters that are typical of those. A Windows drive may come first. The result is the
+// same on all platforms.
 func IsDirectory(text string) bool {
 	if strings.Contains(text, "://") || HasPassword(text) {
 		return false
 	}
 	path := regexp.MustCompile(`^[A-Za-z]:`).ReplaceAllString(text, "")
 	isExplicit := regexp.MustCompile(`^\.{0,2}[/\\]`).MatchString(path)
-	return isExplicit || !strings.ContainsAny(path, `:=@"'`)
+	return isExplicit || !strings.ContainsAny(path, `:=@$"'`)
 }
 
 // HasPassword reports whether text has a parameter with a password, such as password=a.

@@ -9,7 +9,7 @@ func TestIsDirectory(t *testing.T) {
 			`C:\Users\ann@corp\shoal`, "c:/data/env=prod", "C:snapshots", `data\shoal`, `.\a=b`, `\\server\share\a@b`, `\\?\C:\shoal`,
 		},
 		false: {
-			"s3://bucket", "postgres://ann:a@db/app", "postgres:/ann:a@db/app", "jdbc:postgresql:app",
+			"$(DATABASE_URL)", "${DATABASE_URL}", "s3://bucket", "postgres://ann:a@db/app", "postgres:/ann:a@db/app", "jdbc:postgresql:app",
 			"host=db password=a", "host = db", "Server=db;Uid=ann;Pwd=a", "/run/postgresql password=a",
 			"ann:a@tcp(db)/app", "u:a@db/app", "ann@db/app", "db:5432", "db:5432:app:ann:a",
 			`{"host": "db", "password": "a"}`, "password: a", `"/var/lib/shoal"`, "'/var/lib/shoal'",
