@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -42,6 +43,9 @@ func check(paths []string, stdout io.Writer) error {
 func printRule(w io.Writer, rule *bucket.Rule) {
 	fmt.Fprintln(w, rule)
 	for _, e := range exception.List(rule) {
+		if isForOtherPlans(rule, e.Change) {
+			continue
+		}
 		fmt.Fprintf(w, "  except for %q: %v\n", e.Key, e.Change)
 		if err := checkFit(rule, e); err != nil {
 			fmt.Fprintf(w, "  warning: this exception has no effect here: %v\n", err)
@@ -63,6 +67,16 @@ func printRule(w io.Writer, rule *bucket.Rule) {
 				"for a quota add \"calendar\", or else use a smaller burst\n", l, 2*uint64(l.Count))
 		}
 	}
+}
+
+// isForOtherPlans reports whether a change only resizes named limits that a plan doesn't have, such
+// as a quota under a plan without one. A count of 0 is meant to lock a key out under every plan.
+func isForOtherPlans(plan *bucket.Rule, c bucket.Change) bool {
+	concernsPlan := func(l bucket.Limit) bool {
+		isOwn := slices.ContainsFunc(plan.Limits(), func(own bucket.Limit) bool { return own.Name == l.Name })
+		return l.Name == "" || l.Count == 0 || isOwn
+	}
+	return !c.HasMode && !slices.ContainsFunc(c.Limits, concernsPlan)
 }
 
 // checkFit returns an error if an exception doesn't fit the limits of a rule or a plan. There is no

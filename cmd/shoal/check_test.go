@@ -7,12 +7,15 @@ import (
 
 func TestCheckWarnsOfExceptionsWithoutEffect(t *testing.T) {
 	const plans = "rules: {api: 100/day fixed, api@gold: 1000/hour fixed}\nexceptions: "
+	const quota = "rules: {api: quota = 9/month calendar, api@gold: 1000/hour}\nexceptions: "
 	for file, want := range map[string]string{ // the rule under which the warning appears
 		plans + "{api: {mallory: 0/day fixed}}":                                    "api@gold",
 		plans + "{api: {mallory: 0/hour fixed}}":                                   "api",
 		plans + "{api: {mallory: 0/day fixed}, api@gold: {eve: 0/hour fixed}}":     "api@gold",
 		plans + "{api: {mallory: 0/day fixed}, api@gold: {mallory: 0/hour fixed}}": "",
 		plans + "{api: {acme: mode off}}":                                          "",
+		quota + "{api: {acme: quota = 99/month calendar}}":                         "",
+		quota + "{api: {mallory: quota = 0/month calendar}}":                       "api@gold",
 
 		"rules: {d/remote_address/path: 5/hour}\nexceptions: {d/remote_address/path: {10.0.0.0/8: mode off}}": "d/remote_address/path",
 	} {

@@ -48,7 +48,7 @@ func checkExceptions(rule *bucket.Rule) error {
 	keys := keysWithoutValue(rule.Name())
 	for _, e := range exception.List(rule) {
 		if err := checkExceptionKey(keys, e.Key); err != nil {
-			return fmt.Errorf("its exception %q has no effect: %w", e.Change, err)
+			return fmt.Errorf("with Envoy, its exception %q has no effect: %w", e.Change, err)
 		}
 	}
 	return nil
