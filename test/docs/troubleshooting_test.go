@@ -14,7 +14,7 @@ func TestTroubleshootingQuotesTheCode(t *testing.T) {
 	const path = "docs/troubleshooting.md"
 	page := readFiles(t, "^"+path+"$")[path]
 	for pattern, sources := range map[string]string{
-		"`\"([^`]+)\"`": `^(cluster|contrib/admin|httpmw|internal|transport)/.*\.(go|html)$`,
+		"`\"([^`]+)\"`": `^(cluster|contrib/admin|contrib/rules|httpmw|internal|transport)/.*\.(go|html)$`,
 		"`(shoal_\\w+)": `^docs/observability\.md$`, // another test compares its table with the code
 		"`(Shoal\\w+)`": `^contrib/prom/alerts\.yaml$`,
 	} {
