@@ -68,7 +68,7 @@ func (req *request) deny(w http.ResponseWriter, r *http.Request, d *middleware.D
 func (req *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) {
 	rs, protocol := &req.limits.responses, clientProtocol(r)
 	if rs.Refused != nil {
-		answer := &responseInterceptor{ResponseWriter: w, status: why.Status}
+		answer := &responseInterceptor{ResponseWriter: w, refused: r, status: why.Status}
 		w.Header().Set("Cache-Control", "no-store")
 		rs.Refused(answer.writer(), r, why)
 		if answer.committed || protocol == plainHTTP {
@@ -83,6 +83,7 @@ func (req *request) refuse(w http.ResponseWriter, r *http.Request, why Refusal) 
 	if rs.Message != nil {
 		p.Detail = rs.Message(r, why)
 	}
+	avoidReset(w, r)
 	if protocol != plainHTTP {
 		p.writeRPC(w, r, protocol, why)
 		return

@@ -87,10 +87,7 @@ func (req *request) mayReplaceResponse(w http.ResponseWriter) bool {
 	if _, hasDeadline := req.Deadline(); !hasDeadline {
 		return false
 	}
-	for unwrap(w) != nil {
-		w = unwrap(w)
-	}
-	_, canSend := w.(http.Flusher)
+	_, canSend := innermost(w).(http.Flusher)
 	return !canSend
 }
 

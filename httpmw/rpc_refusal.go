@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
@@ -16,6 +17,14 @@ import (
 // flagConnectEnd marks the last frame of a Connect stream. A frame has one byte of flags, four
 // bytes for the length, and the payload.
 const flagConnectEnd = 0x02
+
+// A refused call has two headers whose length a client may choose: its own Content-Type, and a
+// Responses.Message that quotes the request. These are their bounds in bytes. nginx gives up a server
+// whose response has over 4 kB of headers.
+const (
+	maxRPCContentType = 256
+	maxGRPCMessage    = 1024
+)
 
 // connectError is an error in the Connect protocol.
 type connectError struct {
@@ -51,6 +60,9 @@ func clientProtocol(r *http.Request) protocol {
 	if r.Method != http.MethodPost {
 		return plainHTTP
 	}
+	if len(r.Header.Get("Content-Type")) > maxRPCContentType {
+		return plainHTTP
+	}
 	p := protocolOf(r.Header)
 	if p == plainHTTP && r.Header.Get("Connect-Protocol-Version") != "" {
 		return connectUnary
@@ -77,10 +89,20 @@ func (p problem) writeRPC(w http.ResponseWriter, r *http.Request, protocol proto
 		_, _ = w.Write(append(frame, payload...))
 	default: // a "trailers-only" response
 		h.Set(fieldGRPCStatus, strconv.Itoa(code))
-		h.Set("Grpc-Message", url.PathEscape(message))
+		h.Set("Grpc-Message", grpcMessage(message))
 		if after, known := why.RetryAfter(); known {
 			h.Set("Grpc-Retry-Pushback-Ms", strconv.FormatInt(min(ratelimitfields.RoundUp(after, time.Millisecond), math.MaxInt32), 10))
 		}
 		w.WriteHeader(http.StatusOK)
 	}
+}
+
+// grpcMessage percent-encodes text for Grpc-Message, and truncates it if it exceeds maxGRPCMessage.
+func grpcMessage(text string) string {
+	encoded := url.PathEscape(text)
+	if len(encoded) <= maxGRPCMessage {
+		return encoded
+	}
+	const maxText = maxGRPCMessage / len("%XX")
+	return url.PathEscape(strings.ToValidUTF8(text[:maxText], ""))
 }
