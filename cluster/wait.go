@@ -36,10 +36,10 @@ const pollInterval = time.Second
 // errors are those of Take. The turn must precede the deadline by a tenth of the remaining time, or
 // by 250 ms if that is less.
 //
-// Wait asks again when tokens are back, and promises no order, in three cases: under a SlidingLog,
-// which can't have a debt; for a low-priority rule, so that others have their turns first; and
-// until the next window of a limit, if another limit of the rule has a smaller burst. In Shadow and
-// Off modes, nobody waits.
+// Wait asks again when tokens are back, and promises no order, in four cases: under a SlidingLog,
+// which can't have a debt; for a low-priority rule, so that others have their turns first; for a key
+// that shares a bucket because the memory is full; and until the next window of a limit, if another
+// limit of the rule has a smaller burst. In Shadow and Off modes, nobody waits.
 func (n *Node) Wait(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
 	if err := n.checkRateArgs(ctx, rule, tokens); err != nil {
 		return bucket.Decision{}, err

@@ -14,10 +14,13 @@ type bucket struct {
 // set updates the bucket's state, and marks it dirty.
 func (b *bucket) set(after limit.Bucket) { b.after, b.isDirty = after, true }
 
+// hasEntry reports whether the bucket is stored.
+func (b *bucket) hasEntry() bool { return b.before.Part != nil }
+
 // keyBuckets are the buckets of one key, in the order of the rule.
 type keyBuckets struct {
 	limits, penalties []bucket
-	isShared          bool // memory is full, so some limit uses a shared bucket
+	isShared          bool // some limit uses a shared bucket
 }
 
 // at returns the bucket of Rule.Parts[i].
@@ -43,14 +46,18 @@ func hasLongLog(buckets []bucket) bool {
 func (s *Store) readBuckets(buf []bucket, sh *shard, rule *limit.Rule, d Digest, t limit.Time) keyBuckets {
 	for i := range rule.Parts {
 		part := &rule.Parts[i]
-		id := bucketID(d, part)
-		stored := s.load(sh, sh.find(id))
-		buf = append(buf, bucket{id: id, part: part, before: stored, after: stored})
+		buf = append(buf, s.readBucket(sh, bucketID(d, part), part))
 	}
 	limits := len(buf) - rule.Penalties
 	k := keyBuckets{limits: buf[:limits], penalties: buf[limits:]}
 	k.isShared = s.fallBackToShared(sh, k.limits, d, t.Now)
 	return k
+}
+
+// readBucket returns the bucket with this id, for a request under part.
+func (s *Store) readBucket(sh *shard, id Digest, part *limit.Part) bucket {
+	stored := s.load(sh, sh.find(id))
+	return bucket{id: id, part: part, before: stored, after: stored}
 }
 
 // write stores the buckets that are dirty.

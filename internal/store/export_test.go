@@ -14,3 +14,11 @@ func (s *Store) ReservedBytes() map[string]int {
 	}
 	return map[string]int{"total": int(s.usedBytes.Load()), "rules": int(rules), "shards": shards, "allocations": allocated}
 }
+
+// DuringFlood calls f while the rule of d has no room for new keys.
+func (s *Store) DuringFlood(d Digest, f func()) {
+	flood := int64(growingLogFactor) * int64(s.maxBytes)
+	s.ruleBytes.of(d).Add(flood)
+	defer s.ruleBytes.of(d).Add(-flood)
+	f()
+}

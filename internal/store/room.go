@@ -121,38 +121,68 @@ func (s *Store) hasRoomForPenalty(sh *shard, k keyBuckets, b *bucket, now int64)
 }
 
 // fallBackToShared tries to make room for those limits of a key that have no entry. If that fails,
-// it redirects them to shared buckets, and returns true. Even with room, a new key starts from the
-// state of the shared buckets, because it may have used them before.
+// it redirects them to shared buckets, and returns true.
+//
+// A key that finds room starts afresh, whatever it took from the shared buckets. Nothing tells it
+// from an honest new key, and if those started from the shared state, they would stay in memory
+// longer, and keep it full for good.
 func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64) bool {
 	p, needed := newKeyFactor, 0
 	for i := range limits {
-		if limits[i].before.Part == nil {
-			needed += bucketBytes(limits[i].part, limit.State{})
-		} else {
+		if limits[i].hasEntry() {
 			p = knownKeyFactor
+		} else {
+			needed += bucketBytes(limits[i].part, limit.State{})
 		}
 	}
-	if needed == 0 {
-		return false
-	}
-	hasRoom := s.makeRoom(sh, d, needed, p, now)
-	if hasRoom && (p == knownKeyFactor || sh.sharedCount == 0) {
+	if needed == 0 || s.makeRoom(sh, d, needed, p, now) {
 		return false
 	}
 	for i := range limits {
-		b := &limits[i]
-		if b.before.Part != nil {
-			continue
+		if b := &limits[i]; !b.hasEntry() {
+			*b = s.readBucket(sh, s.chooseSharedID(sh, d, b.part, i), b.part)
 		}
-		id := sharedID(d, b.part)
-		if !hasRoom {
-			id = s.chooseSharedID(sh, d, b.part, i)
-			b.id = id
-		}
-		b.before = s.load(sh, sh.find(id))
-		b.after = b.before
 	}
-	return !hasRoom
+	return true
+}
+
+// keepOnSharedDebts redirects each limit of a new key to its shared bucket if that is in debt, and
+// reports whether there is such a limit. The key's request is then denied, although there is room.
+//
+// Suppose that costs come after the work. An attacker times a flood, so that its key finds room at
+// each check, and none at each charge. The charges go to the shared bucket, and the key would start
+// afresh every time.
+//
+// Only checks call it. A charge that finds room goes to the key's own bucket, so the debt can't
+// grow once the flood is over.
+func (s *Store) keepOnSharedDebts(sh *shard, limits []bucket, d Digest, t limit.Time) (isShared bool) {
+	if sh.sharedCount == 0 {
+		return false
+	}
+	for i := range limits {
+		if limits[i].hasEntry() {
+			return false
+		}
+	}
+	for i := range limits {
+		part := limits[i].part
+		if shared := s.readBucket(sh, sharedID(d, part), part); isInDebt(shared.before, t) {
+			limits[i], isShared = shared, true
+		}
+	}
+	return isShared
+}
+
+// isInDebt reports whether b has been charged more than it holds. A sliding log forgets such an
+// excess, so it counts as in debt while it is empty.
+func isInDebt(b limit.Bucket, t limit.Time) bool {
+	if b.IsFull(t.Now) {
+		return false
+	}
+	if !b.Part.CanOwe() {
+		return b.Used(t) >= b.Part.Spec.Burst
+	}
+	return b.Debt(t) > 0
 }
 
 // sharedID returns the id of the bucket for all keys of d's rule and partition that find no room.
@@ -174,8 +204,8 @@ func (s *Store) chooseSharedID(sh *shard, d Digest, part *limit.Part, index int)
 	if ofRule := sharedID(d, part); fits(1) || sh.find(ofRule) != nil {
 		return ofRule
 	}
-	// Share across rules. A key that later gets its own entry doesn't inherit the state of these
-	// buckets, because other rules use them too.
+	// Share across rules. A debt of these buckets holds back no key that finds room, because other
+	// rules use them too.
 	withoutTag := Digest{Hi: d.Hi}
 	if ofLimit := sharedID(withoutTag, part); fits(2) || sh.find(ofLimit) != nil {
 		return ofLimit

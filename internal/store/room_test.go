@@ -335,26 +335,39 @@ func heap() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// The tokens that a key took from a shared bucket still count when the flood has ended, even if
-// buckets are large.
-func TestUsageOutlastsTheFlood(t *testing.T) {
-	s, rule := newStore(1<<20), newRule(t, 0, limit.Spec{Kind: limit.SlidingLog, Count: 100, Per: hour, Burst: 100})
-	for i := range 3000 {
-		ask(t, s, store.Request{Rule: rule, Digest: digest("flood" + strconv.Itoa(i)), Tokens: 1}, 0)
-	}
-	admitted := map[int]int{}
-	for _, minute := range []int64{58, 62} {
-		now := minute * int64(time.Minute)
-		s.Sweep(clock.Instant(now))
-		for key := range 40 {
-			if ask(t, s, store.Request{Rule: rule, Digest: digest(strconv.Itoa(key)), Tokens: 60}, now).Allowed {
-				admitted[key]++
-			}
+// A key that finds room starts afresh, unless its shared bucket is in debt. No queue forms on a
+// shared bucket, because that debt would never end.
+func TestOnlyADebtOutlastsTheFlood(t *testing.T) {
+	for name, tt := range map[string]struct {
+		duringFlood store.Request
+		isAllowed   bool // afterwards
+	}{
+		"requests": {store.Request{Tokens: 5}, true},
+		"a queue":  {store.Request{Tokens: 5, MaxWait: 100 * 24 * time.Hour}, true},
+		"costs":    {store.Request{Op: store.Settle, Tokens: 5}, false},
+	} {
+		s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(10, day))
+		r := tt.duringFlood
+		r.Rule, r.Digest = rule, digest("alice")
+		for range 3 {
+			s.DuringFlood(r.Digest, func() { ask(t, s, r, 0) })
+		}
+		if v := take(t, s, rule, "alice", 10, 0); v.Allowed != tt.isAllowed {
+			t.Errorf("%s: take(10) after the flood = %+v, want allowed %t", name, v, tt.isAllowed)
 		}
 	}
-	for key, n := range admitted {
-		if n > 1 {
-			t.Errorf("key %d got 120 of 100 tokens", key)
+}
+
+// The debt of a shared bucket doesn't concern a key that has a bucket under another limit.
+func TestKnownKeysIgnoreASharedDebt(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(1, hour), tokenBucket(10, 10*day))
+	alice, stranger := store.Digest{Hi: 1}, store.Digest{Hi: 2}
+	ask(t, s, store.Request{Rule: rule, Digest: alice, Tokens: 1}, 0)
+	s.Sweep(clock.Instant(hour))
+	s.DuringFlood(stranger, func() { ask(t, s, store.Request{Rule: rule, Digest: stranger, Op: store.Settle, Tokens: 3}, hour) })
+	for d, want := range map[store.Digest]store.Reason{alice: 0, stranger: store.BySharedBucket} {
+		if v := ask(t, s, store.Request{Rule: rule, Digest: d, Tokens: 1}, hour); v.Reason != want {
+			t.Errorf("take(%v) = %+v, want reason %v", d, v, want)
 		}
 	}
 }

@@ -113,6 +113,11 @@ func (k keyBuckets) canQueue(part *limit.Part) bool {
 	if !part.CanOwe() {
 		return false
 	}
+	if k.isShared {
+		// A queue is a debt. New keys would stay on the shared bucket because of it, and join the
+		// queue, so it would outlast the flood.
+		return false
+	}
 	if part.RefillsSteadily() {
 		return true
 	}
