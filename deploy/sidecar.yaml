@@ -83,6 +83,7 @@ spec:
             - -rules=/etc/shoal/config/rules.yaml
             - -upstream=http://127.0.0.1:3000
             - -proxy=:8080=api
+            - -except=/health # anybody can call it without a limit
             - -hops=0
             - -ops=:7481
           env:
@@ -117,7 +118,7 @@ spec:
               sleep: {seconds: 5} # until load balancers know that the pod is terminating
           resources:
             requests: {cpu: 100m, memory: 128Mi}
-            limits: {memory: 256Mi}
+            limits: {memory: 256Mi} # each open connection takes about 55 kB
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -132,9 +133,9 @@ spec:
           command:
             - sh
             - -c
-            - trap exit TERM; echo Hello >/tmp/index.html; httpd -f -p 127.0.0.1:3000 -h /tmp & wait
-          readinessProbe: # the kubelet can't reach loopback, and a request to the sidecar would take a token
-            exec: {command: [wget, -qO-, "http://127.0.0.1:3000/"]}
+            - trap exit TERM; echo Hello >/tmp/index.html; echo ok >/tmp/health; httpd -f -p 127.0.0.1:3000 -h /tmp & wait
+          readinessProbe: # through the sidecar, because the kubelet can't reach loopback
+            httpGet: {path: /health, port: 8080}
             periodSeconds: 2
             timeoutSeconds: 15
           lifecycle:

@@ -60,7 +60,7 @@ func printRule(w io.Writer, rule *bucket.Rule) {
 	for _, l := range rule.Limits() {
 		if l.Algorithm == bucket.LeakyBucket && l.Count > 0 {
 			longest := math.Ceil(float64(l.Capacity()) * l.Per.Seconds() / float64(l.Count))
-			fmt.Fprintf(w, "  warning: a request to /auth waits in the queue for up to %.0f s; add that to the proxy's timeout\n", longest)
+			fmt.Fprintf(w, "  warning: a request to /auth or -proxy waits in the queue for up to %.0f s; add that to the proxy's timeout\n", longest)
 		}
 		if looksLikeQuota(l) {
 			fmt.Fprintf(w, "  warning: %v is a token bucket, which starts full and refills, so it admits %d in its first period; "+

@@ -99,6 +99,7 @@ func TestProxyPortsShareAConnectionLimit(t *testing.T) {
 	work.finish()
 	for _, c := range clients {
 		c.expect(http.StatusOK)
+		c.Close()
 	}
 	if n := work.started.Load(); n != ports*perPort {
 		t.Errorf("%d requests have run, want %d", n, ports*perPort)

@@ -81,6 +81,7 @@ type options struct {
 	hops                                 int
 	upstream                             string // host:port of the application
 	proxies                              []proxyPort
+	exceptPaths                          []string
 }
 
 func parseOptions(args []string, stderr io.Writer) (options, error) {
@@ -106,6 +107,10 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 		proxies = append(proxies, text)
 		return nil
 	})
+	flags.Func("except", "an exact `path` for health checks, such as /health: -proxy passes GET, HEAD and OPTIONS for it without a limit; may be repeated", func(path string) error {
+		o.exceptPaths = append(o.exceptPaths, path)
+		return nil
+	})
 	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For; 0 if clients connect directly to -proxy")
 	flags.BoolVar(&o.showVersion, "version", false, "print the version and exit")
 	if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
@@ -125,7 +130,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	}
 	var proxyErr error
 	o.upstream, o.proxies, proxyErr = parseProxyFlags(*upstream, proxies)
-	return o, errors.Join(o.check(*upstream != "" || len(proxies) > 0), proxyErr)
+	return o, errors.Join(o.check(*upstream != "" || len(proxies) > 0), proxyErr, checkExceptPaths(o.exceptPaths, len(proxies) > 0))
 }
 
 // takeEnv reads and unsets an environment variable, so that cluster.ConfigFromEnv doesn't warn that

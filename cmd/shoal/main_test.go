@@ -268,7 +268,13 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api,"}, "", `-proxy has the invalid rule ""`},
 		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api/header/"}, "", "-proxy has the invalid header name"},
 		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api/header/X User"}, "", "-proxy has the invalid header name"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-proxy", ":0=edge%2Ftenant,api@gold"}, "", `-proxy names the rule "api@gold"`},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-proxy", ":0=edge%2Ftenant,api@gold"}, "", `rule "api@gold": missing`},
+		{[]string{"-no-token", "-rules", good, "-except", "/health"}, "", "-except has no effect without -proxy; remove it"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "health"}, "", `-except "health" must be one exact path with a leading slash`},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "/a?b"}, "", "no query or pattern; write it as in -except /health"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "/static/*"}, "", `-except "/static/*" must be`},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "/a,/b"}, "", "repeat the flag"},
+		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", ""}, "", `-except "" must be`},
 	} {
 		out := new(output)
 		err := run(t.Context(), tt.args, out, out)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -26,7 +25,7 @@ func proxyServers(node *cluster.Node, file *rules.File, o options, log *slog.Log
 	connections := newConnLimit(maxConnections, log)
 	app := newUpstream(o.upstream, o.hops > 0, maxConnections, log)
 	for _, port := range o.proxies {
-		p := &proxy{port: port, file: file, upstream: app, log: bounded.Log(log)}
+		p := &proxy{port: port, exceptPaths: o.exceptPaths, file: file, upstream: app}
 		p.limited = p.newLimits(node, o.hops, log).Wrap(http.HandlerFunc(p.forward))
 		s := bounded.HTTPServer(whenReady(node, p), log)
 		s.ReadHeaderTimeout, s.ReadTimeout = s.ReadTimeout, 0 // an upload may take any time
@@ -41,41 +40,50 @@ func proxyServers(node *cluster.Node, file *rules.File, o options, log *slog.Log
 
 // proxy is the handler of one -proxy port.
 type proxy struct {
-	port     proxyPort
-	file     *rules.File
-	upstream *upstream
-	limited  http.Handler // charges a request, and calls forward if it is allowed
-	log      *slog.Logger
+	port        proxyPort
+	exceptPaths []string
+	file        *rules.File // requires the port's rules
+	upstream    *upstream
+	limited     http.Handler // charges a request, and calls forward if it is allowed
 }
 
-// ruleSetKey is the context key of the *rules.Set that was current when a request arrived.
-type ruleSetKey struct{}
-
-// ServeHTTP refuses requests while a rule is missing, because a missing rule must not mean that
-// there is no limit. The request keeps the checked rules, so a reload can't remove one afterwards.
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	set := p.file.Set()
-	if err := p.port.checkRules(set); err != nil {
-		p.log.Error("the proxy refuses all requests, because a reload has removed its rule", "error", err)
-		http.Error(w, "the rate limiter lacks a rule; see its log", http.StatusServiceUnavailable)
+	if p.isExcepted(r) {
+		p.upstream.forward(w, r, false)
 		return
 	}
-	p.limited.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleSetKey{}, set)))
+	p.limited.ServeHTTP(w, r)
 }
 
-// ruleOf returns the rule that applies to a request that has passed through proxy.ServeHTTP.
-func (p proxyRule) ruleOf(r *http.Request) *bucket.Rule {
-	rule, _ := r.Context().Value(ruleSetKey{}).(*rules.Set).Rule(p.name)
-	return rule
+// isExcepted reports whether r is a plain read of an -except path, such as a health check. HAProxy
+// checks with OPTIONS by default. Any other spelling is counted, and so is a request with a query,
+// because it might reach another route.
+func (p *proxy) isExcepted(r *http.Request) bool {
+	if !slices.Contains(p.exceptPaths, r.RequestURI) {
+		return false
+	}
+	for header := range r.Header {
+		if header == "Upgrade" || changesPath(header) {
+			return false
+		}
+	}
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions
+	return isRead && r.ContentLength == 0
 }
 
 // forward passes an allowed request to the application.
 func (p *proxy) forward(w http.ResponseWriter, r *http.Request) {
 	holdsSlot := slices.ContainsFunc(p.port.rules, func(rule proxyRule) bool {
-		_, isConcurrent := rule.ruleOf(r).Concurrent()
+		_, isConcurrent := p.inForce(rule).Concurrent()
 		return isConcurrent
 	})
 	p.upstream.forward(w, r, holdsSlot)
+}
+
+// inForce returns the file's current version of a rule.
+func (p *proxy) inForce(r proxyRule) *bucket.Rule {
+	rule, _ := p.file.Rule(r.name)
+	return rule
 }
 
 // newLimits returns the middleware for the port's rules. It derives the same keys as /auth, but
@@ -93,7 +101,7 @@ func (p *proxy) newLimits(node *cluster.Node, hops int, log *slog.Logger) *httpm
 		if rule.header != "" {
 			key = withPreflightKey(showOnAdminPage(node, httpmw.Header(rule.header)), address)
 		}
-		limits = limits.RuleBy(rule.ruleOf, key)
+		limits = limits.RuleBy(func(*http.Request) *bucket.Rule { return p.inForce(rule) }, key)
 	}
 	return limits
 }

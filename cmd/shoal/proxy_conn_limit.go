@@ -47,7 +47,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	}
 	select {
 	case open <- struct{}{}:
-		return &limitedConn{conn.(*net.TCPConn), sync.OnceFunc(func() { <-open })}, nil
+		return &lingeringConn{Conn: conn, onClosed: func() { <-open }}, nil
 	case <-l.closed:
 		_ = conn.Close()
 		return nil, net.ErrClosed
@@ -57,14 +57,4 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 func (l *limitedListener) Close() error {
 	l.markClosed()
 	return l.Listener.Close()
-}
-
-type limitedConn struct {
-	*net.TCPConn // net/http and WebSockets need its CloseWrite
-	release      func()
-}
-
-func (c *limitedConn) Close() error {
-	defer c.release()
-	return c.TCPConn.Close()
 }

@@ -6,10 +6,9 @@ import (
 	"net"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/shoal-dev/shoal/contrib/rules"
 )
 
 // proxyPort is a parsed -proxy flag: an address to listen on, and the rules that its requests are
@@ -67,12 +66,29 @@ func parseProxyPort(text string) (proxyPort, error) {
 	return port, nil
 }
 
-// checkRules returns an error for each rule of the port that set lacks.
-func (p proxyPort) checkRules(set *rules.Set) error {
+// ruleNames returns the names of the rules that the ports need, each once.
+func ruleNames(ports []proxyPort) (names []string) {
+	for _, port := range ports {
+		for _, rule := range port.rules {
+			names = append(names, rule.name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// checkExceptPaths returns all errors in the values of -except. hasProxy says that -proxy is set.
+func checkExceptPaths(paths []string, hasProxy bool) error {
 	var errs []error
-	for _, r := range p.rules {
-		if _, ok := set.Rule(r.name); !ok {
-			errs = append(errs, fmt.Errorf("-proxy names the rule %q, but the rules file lacks it; add it, or choose one of %q", r.name, set.Names()))
+	if len(paths) > 0 && !hasProxy {
+		errs = append(errs, errors.New("-except has no effect without -proxy; remove it, or add -upstream and -proxy"))
+	}
+	// These are the characters of a path (RFC 3986), except * and the comma, which would suggest a
+	// pattern or a list.
+	exactPath := regexp.MustCompile(`^/[\w/.~%!$&'()+;=:@-]*$`)
+	for _, path := range paths {
+		if !exactPath.MatchString(path) {
+			errs = append(errs, fmt.Errorf("-except %q must be one exact path with a leading slash, and no query or pattern; write it as in -except /health, and repeat the flag for more", path))
 		}
 	}
 	return errors.Join(errs...)

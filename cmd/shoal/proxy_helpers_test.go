@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// site is a sidecar before an application.
+// site is a sidecar in front of an application.
 type site struct {
 	t       *testing.T
 	app     *httptest.Server
@@ -127,7 +127,20 @@ func (h *heldWork) ServeHTTP(http.ResponseWriter, *http.Request) {
 // echo answers with the request that it has received.
 func echo(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
+	if r.Close { // the sidecar reuses no connection
+		r.Header.Del("Connection")
+	}
 	fmt.Fprintf(w, "%s %s %s %v %s.", r.Method, r.Host, r.RequestURI, r.Header, body)
+}
+
+// rawApp returns an application that calls f with the connection, after the request's header. The
+// connection is closed when f returns.
+func rawApp(f func(conn net.Conn, rest io.Reader, r *http.Request)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		conn, buffered, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		f(conn, buffered.Reader, r)
+	})
 }
 
 func await(t *testing.T, what string, done func() bool) {

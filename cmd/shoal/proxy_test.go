@@ -1,10 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -99,20 +101,59 @@ func TestProxyReachesOnlyTheApplication(t *testing.T) {
 	}
 }
 
+// A reload that lacks a rule of the proxy changes nothing, and shows in the metrics.
 func TestProxyFollowsReloads(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, http.HandlerFunc(echo), "rules: {api: 0/day}", "-proxy=api -hops=0")
 	for _, tt := range []struct {
-		rules  string
-		status int
-	}{{"api: 0/day", 429}, {"renamed: 9/day", 503}, {"api: 9/day", 200}} {
+		rules           string
+		failing, status int
+	}{{"api: 0/day", 0, 429}, {"renamed: 9/day", 1, 429}, {"api: 9/day", 0, 200}} {
 		if err := os.WriteFile(s.rules, []byte("rules: {"+tt.rules+"}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		awaitStatus(t, "http://"+s.proxies[0], tt.status)
+		metric := regexp.MustCompile(fmt.Sprintf(`\nshoal_rules_failing\S* %d\n`, tt.failing))
+		await(t, metric.String(), func() bool {
+			c := dial(t, s.log.address(t, "ops"))
+			defer c.Close()
+			c.send("GET /metrics HTTP/1.1")
+			metrics, _ := io.ReadAll(c.expect(http.StatusOK).Body)
+			return metric.Match(metrics)
+		})
+		s.ask(get).expect(tt.status)
 	}
-	if !strings.Contains(s.log.String(), `level=ERROR msg="the proxy refuses all requests`) {
+	if !regexp.MustCompile(`level=ERROR .* rule ."api.": missing`).MatchString(s.log.String()) {
 		t.Errorf("the log lacks an error about the missing rule:\n%s", s.log)
+	}
+}
+
+// Only plain reads of exactly the given paths pass without a limit. They need no X-Forwarded-For.
+func TestExceptedPaths(t *testing.T) {
+	const check = "GET /health HTTP/1.1"
+	s := startSite(t, http.HandlerFunc(echo), "rules: {api: 0/day}", "-proxy=api -proxy=api -except=/health -except=/")
+	for _, request := range []string{check, get, "HEAD /health HTTP/1.1", "OPTIONS /health HTTP/1.0", check + "\r\nContent-Length: 0"} {
+		for _, address := range s.proxies {
+			c := dial(t, address)
+			c.send(request)
+			c.expect(http.StatusOK)
+		}
+	}
+	for _, request := range []string{
+		"GET /health?a HTTP/1.1", "GET /health? HTTP/1.1", "GET /health/ HTTP/1.1", "GET /health/../a HTTP/1.1", "GET /healthy HTTP/1.1",
+		"GET /Health HTTP/1.1", "GET /%68ealth HTTP/1.1", "GET //health HTTP/1.1", "GET http://shop.example/health HTTP/1.1",
+		"POST /health HTTP/1.1", "DELETE /health HTTP/1.1",
+		check + "\r\nContent-Length: 1", check + "\r\nTransfer-Encoding: chunked",
+		check + "\r\nConnection: Upgrade\r\nUpgrade: websocket",
+		check + "\r\nSCRIPT_NAME: /health", check + "\r\nScript-Name: /health", check + "\r\nPATH_INFO: /a",
+	} {
+		c := s.ask(request, "X-Forwarded-For: 192.0.2.1", "Connection: close")
+		if response, err := http.ReadResponse(c.reader, nil); err != nil || response.StatusCode != http.StatusTooManyRequests {
+			t.Errorf("%q = %v, %v; want status 429", request, response, err)
+		}
+	}
+	s.app.Close()
+	if got, _ := io.ReadAll(s.ask(check)); len(got) > 0 {
+		t.Errorf("the check gets %q while the application is down, want a closed connection", got)
 	}
 }
 
@@ -133,9 +174,10 @@ func TestHangUpKeepsTheSlot(t *testing.T) {
 	awaitStatus(t, "http://"+s.proxies[0], http.StatusOK)
 }
 
-// A hang-up ends an event stream under any rule, and a long poll unless it holds a slot.
+// A hang-up ends an event stream under any rule, and a long poll unless it holds a slot. A health
+// check holds none.
 func TestHangUpReachesTheApplication(t *testing.T) {
-	for _, tt := range []struct{ rule, path string }{{"9/day", "/poll"}, {"9/day", "/events"}, {"1 concurrent", "/events"}} {
+	for _, tt := range []struct{ rule, path string }{{"9/day", "/poll"}, {"9/day", "/events"}, {"1 concurrent", "/events"}, {"1 concurrent", "/health"}} {
 		var hasStarted, hasEnded atomic.Bool
 		s := startSite(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/events" {
@@ -144,7 +186,7 @@ func TestHangUpReachesTheApplication(t *testing.T) {
 			hasStarted.Store(true)
 			<-r.Context().Done()
 			hasEnded.Store(true)
-		}), "rules: {api: "+tt.rule+"}", "-proxy=api -hops=0")
+		}), "rules: {api: "+tt.rule+"}", "-proxy=api -hops=0 -except=/health")
 		t.Cleanup(s.app.CloseClientConnections)
 		c := s.ask("GET " + tt.path + " HTTP/1.1")
 		await(t, "the request to start", hasStarted.Load)

@@ -41,18 +41,12 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	}
 	defer release()
 	config.Log = log
-	file, err := rules.Open(o.rulesFile, rules.Options{Log: log})
+	// A version of the file that lacks a rule of -proxy is invalid, so such a reload changes nothing.
+	file, err := rules.Open(o.rulesFile, rules.Options{Log: log, Require: ruleNames(o.proxies)})
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	var missingRules error
-	for _, port := range o.proxies {
-		missingRules = errors.Join(missingRules, port.checkRules(file.Set()))
-	}
-	if missingRules != nil {
-		return missingRules
-	}
 	defer reloadOnHangup(file, log)()
 	config.RulesError = file.Err
 	node, err := cluster.Start(ctx, config)

@@ -4,38 +4,22 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"time"
 )
 
-// upstreamIdleTimeout is shorter than that of gunicorn (2 s) and Node.js (5 s). Otherwise the
-// sidecar may send a request on a connection that the application is closing.
-const upstreamIdleTimeout = time.Second
-
-// transport sends requests to the application. It reuses a connection only for a request that
-// http.Transport can repeat. A worker of gunicorn restarts, and closes its idle connections just as
-// the sidecar sends on one. A GET is then sent again, but a POST would be lost.
-type transport struct{ reusing, singleUse *http.Transport }
-
-func newTransport(maxConnections int) transport {
-	reusing := &http.Transport{
+// newTransport returns a transport that opens a connection for each request, so that no two clients
+// ever share one. An application may send more than it announces, as Django under gunicorn does
+// for HEAD, and the next client would get that as its response. http.Transport would also repeat a
+// request that crashes its handler, once for each idle connection.
+func newTransport(maxConnections int) *http.Transport {
+	return &http.Transport{
 		DialContext:           dialUpstream,
 		DisableCompression:    true, // or the transport would add Accept-Encoding
+		DisableKeepAlives:     true,
 		MaxConnsPerHost:       maxConnections,
-		MaxIdleConnsPerHost:   256,
-		IdleConnTimeout:       upstreamIdleTimeout,
 		ExpectContinueTimeout: time.Second,
 	}
-	singleUse := reusing.Clone()
-	singleUse.DisableKeepAlives = true
-	return transport{reusing, singleUse}
-}
-
-func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	isSafe := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions
-	if isSafe && r.Body == nil {
-		return t.reusing.RoundTrip(r)
-	}
-	return t.singleUse.RoundTrip(r)
 }
 
 func dialUpstream(ctx context.Context, network, address string) (net.Conn, error) {
@@ -44,6 +28,13 @@ func dialUpstream(ctx context.Context, network, address string) (net.Conn, error
 		return nil, err
 	}
 	return upstreamConn{conn}, nil
+}
+
+// resetOnClose makes a connection end with a reset, which drops whatever the application hasn't read
+// yet. After an orderly close, the local port stays taken for a minute (TIME_WAIT), and a busy
+// sidecar runs out of ports.
+func resetOnClose(info httptrace.GotConnInfo) {
+	_ = info.Conn.(upstreamConn).Conn.(*net.TCPConn).SetLinger(0)
 }
 
 // upstreamConn is a TCP connection that reports a failure only to its reader.

@@ -4,6 +4,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"unicode"
 )
 
 // rewrite addresses a request to the application, and undoes the changes of httputil that would
@@ -28,8 +29,10 @@ func (u *upstream) rewrite(r *httputil.ProxyRequest) {
 	if !u.hasFrontProxy {
 		r.SetXForwarded()
 	}
-	// After an upgrade to another protocol, such as h2c, further requests would pass uncounted.
-	if !strings.EqualFold(r.Out.Header.Get("Upgrade"), "websocket") {
+	// After an upgrade to another protocol, such as h2c, further requests would pass uncounted. So
+	// would the body of an upgrade, which some servers read as further requests.
+	isWebSocket := strings.EqualFold(r.Out.Header.Get("Upgrade"), "websocket") && r.Out.Body == nil
+	if !isWebSocket {
 		r.Out.Header.Del("Upgrade")
 		r.Out.Header.Del("Connection")
 	}
@@ -55,9 +58,27 @@ func isHopByHop(name string) bool {
 	return false
 }
 
-// isSetByProxies reports whether a header tells the application about the client's connection.
-// WSGI and CGI don't distinguish _ from - in its name.
-func isSetByProxies(name string) bool {
-	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
-	return name == "forwarded" || name == "x-real-ip" || strings.HasPrefix(name, "x-forwarded-")
+// isSetByProxies reports whether a header tells the application about the client's connection, or
+// about the path.
+func isSetByProxies(header string) bool {
+	name := cgiName(header)
+	return name == "FORWARDED" || name == "X_REAL_IP" || strings.HasPrefix(name, "X_FORWARDED_") || changesPath(header)
+}
+
+// changesPath reports whether a header can change the request's route. gunicorn takes these from
+// any client on loopback, such as the sidecar.
+func changesPath(header string) bool {
+	name := cgiName(header)
+	return name == "SCRIPT_NAME" || name == "PATH_INFO"
+}
+
+// cgiName returns a header's name as WSGI, CGI and PHP may see it: in upper case, with _ for all
+// punctuation. To them, X.Forwarded.For is X-Forwarded-For.
+func cgiName(header string) string {
+	return strings.Map(func(c rune) rune {
+		if unicode.IsLetter(c) || unicode.IsDigit(c) {
+			return unicode.ToUpper(c)
+		}
+		return '_'
+	}, header)
 }

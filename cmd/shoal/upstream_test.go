@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net"
@@ -37,12 +38,15 @@ func TestRequestsPassUnchanged(t *testing.T) {
 	} {
 		s.ask(tt.request).expectBody(http.StatusOK, tt.want)
 	}
+	withBody := s.ask(get, "Connection: Upgrade", "Upgrade: websocket", "Content-Length: 4")
+	fmt.Fprint(withBody, "body")
+	withBody.expectBody(http.StatusOK, "map[Content-Length:[4]] body.")
 	if response := s.ask("OPTIONS * HTTP/1.1").expect(http.StatusOK); response.Header.Get("RateLimit") == "" {
 		t.Error("the sidecar has answered OPTIONS * by itself")
 	}
 
 	direct := startSite(t, http.HandlerFunc(echo), unlimited, "-proxy=api -hops=0")
-	direct.ask(get, forwarded).expectBody(http.StatusOK, "map[X-Forwarded-For:[127.0.0.1] X-Forwarded-Host:[shop.example] X-Forwarded-Proto:[http]]")
+	direct.ask(get, forwarded, "X.Forwarded.For: f", "X~Real~IP: g", "SCRIPT_NAME: /h", "PATH_INFO: /i").expectBody(http.StatusOK, "map[X-Forwarded-For:[127.0.0.1] X-Forwarded-Host:[shop.example] X-Forwarded-Proto:[http]]")
 }
 
 func TestNoContentTypeIsGuessed(t *testing.T) {
@@ -129,39 +133,73 @@ func TestSlowClientsFinish(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsAreClosed(t *testing.T) {
-	t.Parallel()
-	var isClosed atomic.Bool
-	s := startSite(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		conn, _, _ := http.NewResponseController(w).Hijack()
-		defer conn.Close()
+// The application keeps its connections open, and sends a body after HEAD, as Django under gunicorn
+// does. No other request gets that body for its response.
+func TestNoTwoRequestsShareAConnection(t *testing.T) {
+	const forged = "HTTP/1.1 418 Forged\r\nContent-Length: 0\r\n\r\n"
+	var requests, closed atomic.Int64
+	s := startSite(t, rawApp(func(conn net.Conn, rest io.Reader, r *http.Request) {
+		defer closed.Add(1)
 		fmt.Fprint(conn, "HTTP/1.1 204 No Content\r\n\r\n")
-		io.Copy(io.Discard, conn)
-		isClosed.Store(true)
+		if _, err := http.ReadRequest(bufio.NewReader(rest)); err == nil {
+			fmt.Fprint(conn, forged)
+		}
 	}), unlimited, "-proxy=api -hops=0")
-	s.ask(get).expect(http.StatusNoContent)
-	await(t, "the sidecar to close its idle connection", isClosed.Load)
-	if gunicornKeepAlive := 2 * time.Second; upstreamIdleTimeout > gunicornKeepAlive/2 {
-		t.Errorf("upstreamIdleTimeout = %v, want at most half of gunicorn's %v", upstreamIdleTimeout, gunicornKeepAlive)
+	for _, method := range []string{"GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE"} {
+		for _, header := range []string{"Accept: */*", "Content-Length: 0", "Connection: Upgrade\r\nUpgrade: websocket"} {
+			s.ask(method+" / HTTP/1.1", header).expect(http.StatusNoContent)
+			s.ask(get).expect(http.StatusNoContent)
+			requests.Add(2)
+		}
+	}
+	await(t, "a closed connection for each request", func() bool { return closed.Load() == requests.Load() })
+}
+
+// A request that crashes its handler runs once.
+func TestNoRequestIsRepeated(t *testing.T) {
+	var crashes atomic.Int64
+	s := startSite(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/crash" {
+			crashes.Add(1)
+			panic(http.ErrAbortHandler)
+		}
+	}), unlimited, "-proxy=api -hops=0")
+	s.ask(get).expect(http.StatusOK)
+	s.ask("GET /crash HTTP/1.1").expect(http.StatusBadGateway)
+	if n := crashes.Load(); n != 1 {
+		t.Errorf("the request has run %d times, want 1", n)
 	}
 }
 
-// The application closes each connection at its second request, like a worker that restarts.
-func TestNoRequestIsLostOnAReusedConnection(t *testing.T) {
-	s := startSite(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard, r.Body)
-		conn, buffered, _ := http.NewResponseController(w).Hijack()
-		defer conn.Close()
+// A reset frees the sidecar's port at once, but would drop what the application hasn't read yet.
+func TestOnlyAConnectionWithoutAnUploadIsReset(t *testing.T) {
+	ends := make(chan error)
+	s := startSite(t, rawApp(func(conn net.Conn, rest io.Reader, _ *http.Request) {
 		fmt.Fprint(conn, "HTTP/1.1 204 No Content\r\n\r\n")
-		buffered.ReadByte()
+		_, err := io.Copy(io.Discard, rest)
+		ends <- err
 	}), unlimited, "-proxy=api -hops=0")
-	for _, method := range []string{"GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE"} {
-		for _, body := range []string{"", "body"} {
-			s.ask(get).expect(http.StatusNoContent) // leaves an idle connection
-			c := s.ask(method+" / HTTP/1.1", fmt.Sprint("Content-Length: ", len(body)))
-			fmt.Fprint(c, body)
-			c.expect(http.StatusNoContent)
+	for request, wantReset := range map[string]bool{
+		get:                                    true,
+		"POST / HTTP/1.1\r\nContent-Length: 4": false,
+		get + "\r\nConnection: Upgrade\r\nUpgrade: websocket": false,
+	} {
+		s.ask(request).expect(http.StatusNoContent)
+		if err := <-ends; (err != nil) != wantReset {
+			t.Errorf("%q: the connection ends with %v, want a reset: %t", request, err, wantReset)
 		}
+	}
+}
+
+// The transport reads a body once more after its end, when net/http may have closed it.
+func TestCompleteUploadIsNotReadAgain(t *testing.T) {
+	body, sender := io.Pipe()
+	u := &upload{ReadCloser: body}
+	sender.Close()
+	io.ReadAll(u)
+	body.Close()
+	if n, err := io.Copy(io.Discard, u); err != nil {
+		t.Errorf("Copy() = %d, %v; want no error", n, err)
 	}
 }
 
@@ -179,30 +217,5 @@ func TestApplicationIsDown(t *testing.T) {
 	}
 	if n := strings.Count(s.log.String(), "the application doesn't answer"); n < 1 || n > bounded.RecordsPerMinute {
 		t.Errorf("%d warnings, want 1 to %d:\n%s", n, bounded.RecordsPerMinute, s.log)
-	}
-}
-
-// A closed connection would tell the front proxy that the application is down.
-func TestNoClientLooksLikeAFailure(t *testing.T) {
-	s := startSite(t, http.HandlerFunc(echo), unlimited, "-proxy=api/header/Host")
-	const chunked = "POST / HTTP/1.1\r\nTransfer-Encoding: chunked"
-	for _, tt := range []struct {
-		request, body string
-		status        int
-	}{
-		{get + "\r\nConnection: Upgrade\r\nUpgrade: é", "", 400},
-		{chunked, "2\r\nab\r\nzz\r\n", 400},
-		{chunked, "0\r\nno colon\r\n\r\n", 400},
-		{chunked + "\r\nTrailer: é", "2\r\nab\r\n0\r\n\r\n", 200},
-	} {
-		c := s.ask(tt.request)
-		fmt.Fprint(c, tt.body)
-		c.expect(tt.status)
-	}
-	c := s.ask("POST / HTTP/1.1", "Content-Length: 9")
-	c.Conn.(*net.TCPConn).CloseWrite()
-	io.Copy(io.Discard, c)
-	if strings.Contains(s.log.String(), "WARN") {
-		t.Errorf("a client has caused a warning:\n%s", s.log)
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
-// Three sidecars before their applications admit the 100 requests of their rule, and no more. The limit is
+// Three sidecars in front of their applications admit the 100 requests of their rule, and no more. The limit is
 // half used before a first rolling restart, and used up during a second.
 func testSidecar(t *testing.T) {
 	importProgram(t, "shoal:latest", "shoal", `["/shoal"]`)
@@ -104,7 +104,7 @@ func importBusybox(t *testing.T) {
 	path, err := exec.LookPath("busybox")
 	check(t, err)
 	files := map[string][]byte{}
-	for _, applet := range []string{"sh", "httpd", "wget"} {
+	for _, applet := range []string{"sh", "httpd"} {
 		files["usr/bin/"+applet], err = os.ReadFile(path)
 		check(t, err)
 	}

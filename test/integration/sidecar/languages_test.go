@@ -54,10 +54,10 @@ func startFlask(t *testing.T, env []string) (address string) {
 	return startPython(t, env, snippet(t, "other-languages.md", "python", 0))
 }
 
-func startPython(t *testing.T, env []string, app string) (address string) {
+func startPython(t *testing.T, env []string, app string, flags ...string) (address string) {
 	dir, address := t.TempDir(), program.FreeAddress(t)
 	write(t, dir, "app.py", app)
-	start(t, dir, env, "gunicorn", "--workers", "2", "--bind", address, "app:app")
+	start(t, dir, env, append([]string{"gunicorn", "--workers", "2", "--bind", address, "app:app"}, flags...)...)
 	program.AwaitPort(t, address)
 	return address
 }

@@ -177,12 +177,15 @@ type standalone struct {
 	api, proxy string // addresses
 }
 
-// startAlone starts a standalone sidecar before the application at the URL upstream.
-func startAlone(t *testing.T, rule, upstream string) standalone {
+// startAlone starts a standalone sidecar in front of the application at the URL upstream.
+func startAlone(t *testing.T, rule, upstream string, flags ...string) standalone {
 	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3)
 	s, operations := standalone{addresses[0], addresses[1]}, addresses[2]
-	start(t, dir, nil, buildSidecar(t), "-rules", write(t, dir, "rules.yaml", "rules: {api: "+rule+"}"), "-no-token", "-host", "shop.example",
-		"-listen", s.api, "-ops", operations, "-upstream", upstream, "-proxy", s.proxy+"=api")
+	command := []string{
+		buildSidecar(t), "-rules", write(t, dir, "rules.yaml", "rules: {api: "+rule+"}"), "-no-token", "-host", "shop.example",
+		"-listen", s.api, "-ops", operations, "-upstream", upstream, "-proxy", s.proxy + "=api",
+	}
+	start(t, dir, nil, append(command, flags...)...)
 	awaitReady(t, operations)
 	return s
 }
