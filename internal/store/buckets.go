@@ -21,6 +21,7 @@ func (b *bucket) hasEntry() bool { return b.before.Part != nil }
 type keyBuckets struct {
 	limits, penalties []bucket
 	isShared          bool // some limit uses a shared bucket
+	isHeld            bool // there is room, but the key is held by a shared debt; see isHeldByDebt
 }
 
 // at returns the bucket of Rule.Parts[i].
@@ -51,6 +52,7 @@ func (s *Store) readBuckets(buf []bucket, sh *shard, rule *limit.Rule, d Digest,
 	limits := len(buf) - rule.Penalties
 	k := keyBuckets{limits: buf[:limits], penalties: buf[limits:]}
 	k.isShared = s.fallBackToShared(sh, k.limits, d, t.Now)
+	k.isHeld = !k.isShared && s.isHeldByDebt(sh, k.limits, d, t)
 	return k
 }
 
@@ -64,12 +66,12 @@ func (s *Store) readBucket(sh *shard, id Digest, part *limit.Part) bucket {
 func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 	for i := range k.limits {
 		if b := &k.limits[i]; b.isDirty {
-			s.writeBucket(sh, b, now)
+			s.writeBucket(sh, b, k.isHeld, now)
 		}
 	}
 	for i := range k.penalties {
 		if b := &k.penalties[i]; b.isDirty && s.hasRoomForPenalty(sh, k, b, now) {
-			s.writeBucket(sh, b, now)
+			s.writeBucket(sh, b, k.isHeld, now)
 		}
 	}
 	if k.isShared {
@@ -77,7 +79,7 @@ func (s *Store) write(sh *shard, k keyBuckets, now int64) {
 	}
 }
 
-func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
+func (s *Store) writeBucket(sh *shard, b *bucket, isHeld bool, now int64) {
 	e := sh.find(b.id)
 	isFull := b.after.IsFull(now)
 	switch {
@@ -90,5 +92,9 @@ func (s *Store) writeBucket(sh *shard, b *bucket, now int64) {
 		e = s.insert(sh, b.id, b.after.Part, now)
 	}
 	s.setEntry(sh, e, b.after)
+	e.spec &^= heldFlag
+	if isHeld {
+		e.spec |= heldFlag
+	}
 	s.markEntryChanged(sh, e)
 }

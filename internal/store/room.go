@@ -146,31 +146,38 @@ func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64
 	return true
 }
 
-// keepOnSharedDebts redirects each limit of a new key to its shared bucket if that is in debt, and
-// reports whether there is such a limit. The key's request is then denied, although there is room.
+// isHeldByDebt reports whether a key is new, and one of its shared buckets is in debt. Such a key is
+// checked against that bucket, and so denied, although there is room.
 //
 // Suppose that costs come after the work. An attacker times a flood, so that its key finds room at
 // each check, and none at each charge. The charges go to the shared bucket, and the key would start
 // afresh every time.
 //
-// Only checks call it. A charge that finds room goes to the key's own bucket, so the debt can't
-// grow once the flood is over.
-func (s *Store) keepOnSharedDebts(sh *shard, limits []bucket, d Digest, t limit.Time) (isShared bool) {
+// A charge that finds room goes to the key's own bucket. Otherwise the reports of slack, which follow
+// no check, would keep the debt up for good. But the key still counts as new. Or the attacker would
+// let a cheap request end after each flood, and pass the next check with that bucket.
+func (s *Store) isHeldByDebt(sh *shard, limits []bucket, d Digest, t limit.Time) bool {
 	if sh.sharedCount == 0 {
 		return false
 	}
+	hasDebt := false
 	for i := range limits {
-		if limits[i].hasEntry() {
+		if e := sh.find(limits[i].id); e != nil && e.spec&heldFlag == 0 {
 			return false
 		}
+		hasDebt = hasDebt || isInDebt(s.load(sh, sh.find(sharedID(d, limits[i].part))), t)
 	}
+	return hasDebt
+}
+
+// redirectToDebts redirects each limit of a key to its shared bucket, if that is in debt.
+func (s *Store) redirectToDebts(sh *shard, limits []bucket, d Digest, t limit.Time) {
 	for i := range limits {
 		part := limits[i].part
 		if shared := s.readBucket(sh, sharedID(d, part), part); isInDebt(shared.before, t) {
-			limits[i], isShared = shared, true
+			limits[i] = shared
 		}
 	}
-	return isShared
 }
 
 // isInDebt reports whether b has been charged more than it holds. A sliding log forgets such an

@@ -146,15 +146,17 @@ func TestSharedBucketsSaySo(t *testing.T) {
 	}
 }
 
-// The absurd cost of one key doesn't lock out the keys that share its bucket, which no Reset could
+// Neither an absurd cost nor many costs lock out the keys that share a bucket, which no Reset could
 // undo.
 func TestSharedBucketsTakeNoEndlessDebt(t *testing.T) {
 	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(1, day))
 	flood(t, s, rule, 0, second/15)
-	ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Tokens: 1 << 53}, second)
+	for range 10 {
+		ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Tokens: 1 << 53}, second)
+	}
 	v := ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Inspect}, second)
-	if u := v.Usage(); !u.IsShared || u.Debt != 3 {
-		t.Errorf("Usage() after a huge Settle = %+v, want a shared bucket with a debt of 3", u)
+	if u := v.Usage(); !u.IsShared || u.Debt != 2 {
+		t.Errorf("Usage() after huge costs = %+v, want a shared bucket with a debt of 2", u)
 	}
 }
 
@@ -369,5 +371,42 @@ func TestKnownKeysIgnoreASharedDebt(t *testing.T) {
 		if v := ask(t, s, store.Request{Rule: rule, Digest: d, Tokens: 1}, hour); v.Reason != want {
 			t.Errorf("take(%v) = %+v, want reason %v", d, v, want)
 		}
+	}
+}
+
+// An attacker lets an expensive request end during each flood, and a cheap one after it. The bucket
+// that the cheap one creates doesn't free the key from the shared debt.
+func TestCheapCostDoesNotHideASharedDebt(t *testing.T) {
+	s, rule, got := newStore(1<<20), newRule(t, 0, tokenBucket(100, hour)), int64(0)
+	cost := func(tokens, now int64) {
+		ask(t, s, store.Request{Rule: rule, Digest: digest("eve"), Op: store.Settle, Tokens: tokens}, now)
+		got += tokens
+	}
+	for now := int64(0); now < hour/2; now += 2 * minute {
+		if !take(t, s, rule, "eve", 1, now).Allowed {
+			continue
+		}
+		end := now + 2*minute - second
+		s.Sweep(clock.Instant(end))
+		s.DuringFlood(digest("eve"), func() { cost(100, end) })
+		cost(1, end)
+	}
+	if got > 250 {
+		t.Errorf("the key got %d tokens in half an hour, want at most 250", got)
+	}
+}
+
+// Charges that follow no check, such as the reports of slack, don't keep a shared debt up.
+func TestUncheckedChargesDoNotRenewASharedDebt(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(100, hour))
+	charge := func(key, tokens, now int64) {
+		ask(t, s, store.Request{Rule: rule, Digest: store.Digest{Hi: uint64(key)}, Op: store.Settle, Tokens: tokens}, now)
+	}
+	s.DuringFlood(store.Digest{}, func() { charge(1, 200, 0) })
+	for i := range int64(60) {
+		charge(2+i, 10, i*minute)
+	}
+	if v := ask(t, s, store.Request{Rule: rule, Digest: store.Digest{Hi: 100}, Tokens: 100}, hour); !v.Allowed {
+		t.Errorf("take(new key) after the debt's time = %+v, want allowed", v)
 	}
 }

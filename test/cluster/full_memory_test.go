@@ -108,6 +108,28 @@ func TestFloodEnds(t *testing.T) {
 	}
 }
 
+// The costs of a flood's requests come afterwards, and put the shared buckets into debt. Two periods
+// later, no visitor is denied.
+func TestDebtsOfAFloodEnd(t *testing.T) {
+	sim.Long(t)
+	for _, limit := range []string{"100/minute", "100/minute fixed"} {
+		aloneAndInACluster(t, limit, func(s *sim.Cluster) {
+			rule, source := bucket.MustRule("api", limit), &keySource{partitions: allPartitions}
+			forEachKey(source.next(s.Replicas[0], rule, 40_000), func(i int, key string) {
+				chargeAfterwards(s, s.Replicas[i%len(s.Replicas)], rule, key, 100)
+			})
+			honest := visitors{1000, 1, 10}
+			var denied [3]int64
+			for period := range denied {
+				denied[period] = honest.send(s, rule, source, time.Minute+time.Second)
+			}
+			if denied[0] == 0 || denied[2] > 0 {
+				s.Errorf("%d requests are denied in the periods after the flood, want some in the first, and none in the third", denied)
+			}
+		})
+	}
+}
+
 // flood fills the memory of a replica for the rule "api", again and again.
 type flood struct {
 	s     *sim.Cluster
