@@ -105,7 +105,8 @@ func keyOfClient(text string) string {
 	if network := exception.Network(text); network.Bits() > bits {
 		return finder.Key(network.Addr())
 	}
-	if address, ok := clientaddr.Parse(text); ok {
+	hasSeveralValues := strings.Contains(text, "/") // as in Envoy's key for an address and a path
+	if address, ok := clientaddr.Parse(text); ok && !hasSeveralValues {
 		return finder.Key(address)
 	}
 	if strings.HasPrefix(strings.ToLower(text), "bearer ") {

@@ -37,3 +37,12 @@ func TestCheckWarnsOfExceptionsWithoutEffect(t *testing.T) {
 		}
 	}
 }
+
+// The escapes in Envoy's key for an IPv6 network and a path are no zone of an address.
+func TestCheckAcceptsAKeyWithSeveralValues(t *testing.T) {
+	const file = "rules: {d/remote_address/path: 5/hour}\nexceptions: {d/remote_address/path: {\"2001:db8::%2F64/%2Fa\": mode off}}"
+	var out strings.Builder
+	if err := check([]string{write(t, file)}, &out); err != nil || strings.Contains(out.String(), "warning") {
+		t.Errorf("check(%q) = %v, want no error and no warning:\n%s", file, err, &out)
+	}
+}

@@ -71,8 +71,7 @@ func checkExceptionKey(keys []string, text string) error {
 	if len(keys) == 0 && text != "" {
 		return errors.New("each key in the rule's name has a value, so all descriptors share one bucket; remove a value from the name")
 	}
-	hasEscapes := strings.Contains(text, "%") // Network mistakes them for the zone of an IPv6 address
-	if !hasEscapes && exception.Network(text).IsValid() {
+	if exception.Network(text).IsValid() {
 		if len(keys) == 1 {
 			return nil
 		}

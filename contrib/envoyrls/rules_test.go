@@ -172,6 +172,22 @@ func TestCheckOfExceptions(t *testing.T) {
 	}
 }
 
+// An exception for an address and a path covers only that path.
+func TestExceptionForAnAddressAndAPath(t *testing.T) {
+	for address, key := range map[string]string{"10.0.0.1": "10.0.0.1/%2Fa", "2001:db8::1": "2001:db8::%2F64/%2Fa"} {
+		file := fmt.Sprintf("rules: {d/remote_address/path: 0/day}\nexceptions: {d/remote_address/path: {%q: mode off}}", key)
+		synctest.Test(t, func(t *testing.T) {
+			s := service(t, newNode(t), ruleSource(t, file), envoyrls.Options{})
+			for path, wantDenied := range map[string]bool{"/a": false, "/b": true} {
+				answer := text(s.ShouldRateLimit(t.Context(), request("d", "remote_address="+address+" path="+path)))
+				if (answer == denied) != wantDenied {
+					t.Errorf("%s with an exception for %s: the answer is %s", path, key, answer)
+				}
+			}
+		})
+	}
+}
+
 // Rules that Envoy can't enforce let no request pass early, and hide no denial.
 func TestQueuesAndConcurrencyLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/opaque"
@@ -91,6 +92,11 @@ func (t *table) find(key string) *Exception {
 func Network(key string) netip.Prefix {
 	const longest = len("ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128")
 	if len(key) > longest {
+		return netip.Prefix{}
+	}
+	if strings.Contains(key, "%") {
+		// netip would take the escapes in a key such as 2001:db8::%2F64/%2Fa, which has an address and a
+		// path, for an IPv6 zone. The key of a client's address has no zone.
 		return netip.Prefix{}
 	}
 	if a, err := netip.ParseAddr(key); err == nil {
