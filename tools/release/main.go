@@ -13,6 +13,7 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -131,6 +132,10 @@ func (r *release) writeDist() error {
 	if _, err := output(r.tempDir, []string{"GOBIN=" + r.tempDir}, "go", "install", sbomTool); err != nil {
 		return err
 	}
+	// The tool takes the version of every module from a tag on HEAD. This tag stays in the clone.
+	if _, err := output(r.cloneDir, nil, "git", "tag", "--force", "--no-sign", r.version); err != nil {
+		return err
+	}
 	var checksums []byte
 	for _, dir := range r.modules() {
 		sum, err := dirhash.HashZip(r.proxyFile(dir, r.version+".zip"), dirhash.DefaultHash)
@@ -142,8 +147,29 @@ func (r *release) writeDist() error {
 		if _, err := output(r.cloneDir, r.env, filepath.Join(r.tempDir, "cyclonedx-gomod"), "mod", "-json", "-licenses", "-output", sbom, dir); err != nil {
 			return err
 		}
+		if err := r.checkSBOM(sbom); err != nil {
+			return err
+		}
 	}
 	return os.WriteFile(filepath.Join(dist, "checksums.txt"), checksums, 0o644)
+}
+
+// checkSBOM returns an error unless an SBOM names the new version for its own module.
+func (r *release) checkSBOM(name string) error {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	var sbom struct {
+		Metadata struct{ Component struct{ Version string } }
+	}
+	if err := json.Unmarshal(text, &sbom); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	if version := sbom.Metadata.Component.Version; version != r.version {
+		return fmt.Errorf("%s names the version %q, not %s", name, version, r.version)
+	}
+	return nil
 }
 
 // printCommands copies the commit of the release to the user's repository, and says how to publish
