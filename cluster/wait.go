@@ -27,7 +27,8 @@ const pollInterval = time.Second
 // A turn is given to one caller only. If ctx ends before the turn, its tokens come back as soon as
 // nobody waits for a later turn; until then the turn stays unused. The same holds for a Refund with
 // the Receipt of Wait. A caller whose turn falls into a block, or whose rule changes, goes to the
-// end of the queue. Only Reset forgets the queue.
+// end of the queue. So a change, even to a higher limit, pauses a backlog for about its own length.
+// Only Reset forgets the queue.
 //
 // Wait returns an error at once if the request can never pass (bucket.ErrNever), if the deadline of
 // ctx is too early (context.DeadlineExceeded), or if the turn is more than an hour away

@@ -116,7 +116,7 @@ func showOnAdminPage(node *cluster.Node, key httpmw.Key) httpmw.Key {
 // requireForwardedFor makes key fail if the front proxy doesn't set X-Forwarded-For. Otherwise that
 // mistake wouldn't show: honest clients would share a bucket, and a forger would have no limit.
 func requireForwardedFor(key httpmw.Key) httpmw.Key {
-	missing := middleware.NoKeyError("header X-Forwarded-For missing; set it in the proxy before Shoal, or use -hops 0 if clients connect directly")
+	missing := middleware.NoKeyError("header X-Forwarded-For missing; set it in the proxy in front of Shoal, or use -hops 0 if clients connect directly")
 	return httpmw.KeyFunc(func(r *http.Request) (string, error) {
 		if r.Header.Get("X-Forwarded-For") == "" {
 			return "", missing

@@ -56,7 +56,7 @@ func TestProxyKeys(t *testing.T) {
 
 func TestMissingForwardedForNamesTheRemedy(t *testing.T) {
 	s := startSite(t, http.HandlerFunc(echo), "rules: {api: 9/day}", "-proxy=api")
-	s.ask(get).expectBody(http.StatusBadRequest, "X-Forwarded-For missing; set it in the proxy before Shoal, or use -hops 0")
+	s.ask(get).expectBody(http.StatusBadRequest, "X-Forwarded-For missing; set it in the proxy in front of Shoal, or use -hops 0")
 }
 
 // What the proxy has charged is used up at /auth.

@@ -22,6 +22,7 @@ func TestWhatTheFrontProxyGets(t *testing.T) {
 		tooLarge   = "HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n"
 		invalid    = "the application's response is invalid"
 		dead       = "the application doesn't answer"
+		brokenOff  = "read error during body copy" // httputil's, which docs/troubleshooting.md quotes
 	)
 	large := strings.Repeat("x", 16<<20)
 	for _, tt := range []struct {
@@ -59,10 +60,10 @@ func TestWhatTheFrontProxyGets(t *testing.T) {
 		{name: "an upgrade that nobody asked for", request: get, answer: "HTTP/1.1 101 Switching\r\n\r\n", status: 502, warning: invalid},
 		{name: "an upgrade to another protocol", request: webSocket, answer: "HTTP/1.1 101 Switching\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n", status: 502, warning: invalid},
 
-		{name: "a short body", request: get, answer: ok + "Content-Length: 9\r\n\r\nshort", status: 200, start: "short", warning: "unexpected EOF"},
-		{name: "a missing body", request: get, answer: ok + "Content-Length: 9\r\n\r\n", status: 200, warning: "unexpected EOF"},
-		{name: "no last chunk", request: get, answer: ok + "Transfer-Encoding: chunked\r\n\r\n5\r\nshort\r\n", status: 200, start: "short", warning: "unexpected EOF"},
-		{name: "an invalid first chunk", request: get, answer: ok + "Transfer-Encoding: chunked\r\n\r\nzz\r\n", status: 200, warning: "chunk length"},
+		{name: "a short body", request: get, answer: ok + "Content-Length: 9\r\n\r\nshort", status: 200, start: "short", warning: brokenOff},
+		{name: "a missing body", request: get, answer: ok + "Content-Length: 9\r\n\r\n", status: 200, warning: brokenOff},
+		{name: "no last chunk", request: get, answer: ok + "Transfer-Encoding: chunked\r\n\r\n5\r\nshort\r\n", status: 200, start: "short", warning: brokenOff},
+		{name: "an invalid first chunk", request: get, answer: ok + "Transfer-Encoding: chunked\r\n\r\nzz\r\n", status: 200, warning: brokenOff},
 
 		{name: "no answer", request: get, isSilent: true, status: noResponse, warning: dead},
 		{name: "no answer to an upload", request: largePost, body: large, isSilent: true, status: noResponse, warning: dead},

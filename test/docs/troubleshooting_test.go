@@ -14,7 +14,7 @@ func TestTroubleshootingQuotesTheCode(t *testing.T) {
 	const path = "docs/troubleshooting.md"
 	page := readFiles(t, "^"+path+"$")[path]
 	for pattern, sources := range map[string]string{
-		"`\"([^`]+)\"`": `^(cluster|contrib/admin|contrib/rules|httpmw|internal|transport)/.*\.(go|html)$`,
+		"`\"([^`]+)\"`": `^(cluster|cmd/shoal|contrib/admin|contrib/rules|httpmw|internal|transport)/.*\.(go|html)$`,
 		"`(shoal_\\w+)": `^docs/observability\.md$`, // another test compares its table with the code
 		"`(Shoal\\w+)`": `^contrib/prom/alerts\.yaml$`,
 	} {
@@ -38,7 +38,7 @@ func TestTroubleshootingQuotesTheCode(t *testing.T) {
 func TestTroubleshootingQuotesVisibleMessages(t *testing.T) {
 	const path = "docs/troubleshooting.md"
 	var hidden strings.Builder
-	for name, text := range readFiles(t, `^(cluster|httpmw|internal|transport)/.*\.go$`) {
+	for name, text := range readFiles(t, `^(cluster|cmd/shoal|httpmw|internal|transport)/.*\.go$`) {
 		if !strings.HasSuffix(name, "_test.go") {
 			hidden.WriteString(strings.Join(regexp.MustCompile(`\.(Info|Debug|Log)(Context)?\(.*`).FindAllString(text, -1), "\n"))
 		}
