@@ -49,7 +49,7 @@ func (u *upstream) forward(w http.ResponseWriter, r *http.Request, holdsSlot boo
 		return
 	}
 	e := &exchange{upstream: u, holdsSlot: holdsSlot, client: w}
-	defer e.flushResponse() // also if httputil panics, because the response has broken off
+	defer e.finishResponse(r) // also if httputil panics, because the response has broken off
 	proxy := httputil.ReverseProxy{
 		Rewrite:        u.rewrite,
 		Transport:      e,

@@ -8,6 +8,7 @@ import (
 	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // exchange is one request to the application, with its response.
@@ -93,7 +94,7 @@ func (e *exchange) prepareResponse(response *http.Response) error {
 	}
 	header := e.client.Header()
 	header["Content-Type"] = nil // or net/http would guess a type that the application left out
-	if e.upload != nil && !e.upload.isComplete.Load() {
+	if e.isUploading() {
 		// The application answers while the client still sends. To keep the connection, net/http
 		// would first read and discard the rest of the body, which the application may still want.
 		header.Set("Connection", "close")
@@ -104,14 +105,28 @@ func (e *exchange) prepareResponse(response *http.Response) error {
 	return nil
 }
 
-// flushResponse sends what the buffers hold of the application's response. If a download breaks
-// off, net/http drops them, with the header. nginx would see no response, repeat the request on each
-// server, and give them all up.
-func (e *exchange) flushResponse() {
-	if e.currentProgress() == relaying {
-		_ = http.NewResponseController(e.client).Flush() // fails if the client has gone
+// finishResponse makes sure that the client of r gets all that the application has sent, and its end.
+func (e *exchange) finishResponse(r *http.Request) {
+	if e.currentProgress() != relaying {
+		return
 	}
+	// If a download breaks off, net/http drops its buffers, with the header. nginx would see no
+	// response, repeat the request on each server, and give them all up.
+	client := http.NewResponseController(e.client)
+	_ = client.Flush() // fails if the client has gone
+	if !e.isUploading() {
+		return
+	}
+	// The transport still reads the upload, and gets its last byte just as net/http ends the request.
+	// net/http then waits for the client instead of closing the connection, and an HTTP/1.0 response
+	// never ends. So interrupt that read; Close waits for it.
+	_ = client.SetReadDeadline(time.Now())
+	_ = r.Body.Close()
+	_ = client.SetReadDeadline(time.Time{})
 }
+
+// isUploading reports whether the client has yet to send a part of the request's body.
+func (e *exchange) isUploading() bool { return e.upload != nil && !e.upload.isComplete.Load() }
 
 // handleError answers a request for which the application has no valid response.
 func (e *exchange) handleError(w http.ResponseWriter, r *http.Request, err error) {

@@ -2,10 +2,13 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 )
@@ -105,4 +108,25 @@ func TestHangUpDuringAnUploadIsNoFailure(t *testing.T) {
 	if strings.Contains(s.log.String(), "WARN") {
 		t.Errorf("a client has caused a warning:\n%s", s.log)
 	}
+}
+
+// The application answers while the transport waits for the upload. No such read may outlast the
+// handler, because net/http would then sometimes keep the connection open.
+func TestNoReadOfAnUploadOutlastsTheHandler(t *testing.T) {
+	app := httptest.NewServer(rawApp(func(conn net.Conn, _ io.Reader, _ *http.Request) {
+		fmt.Fprint(conn, "HTTP/1.1 413 Too Large\r\n\r\nless")
+	}))
+	defer app.Close()
+	u := newUpstream(app.Listener.Addr().String(), true, 1, slog.New(slog.DiscardHandler))
+	sidecar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		u.forward(w, r, false)
+		if _, err := r.Body.Read(make([]byte, 1)); !errors.Is(err, http.ErrBodyReadAfterClose) { // waits for any other read
+			t.Errorf("Read() after forward = %v, want a closed body", err)
+		}
+	}))
+	defer sidecar.Close()
+	c := dial(t, sidecar.Listener.Addr().String())
+	defer c.Close()
+	c.send("POST / HTTP/1.0", "Content-Length: 1")
+	c.expectBody(http.StatusRequestEntityTooLarge, "less")
 }
