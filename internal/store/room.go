@@ -146,7 +146,7 @@ func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64
 	return true
 }
 
-// isHeldByDebt reports whether a key is new, and one of its shared buckets is in debt. Such a key is
+// sharesDebt reports whether a key is new, and one of its shared buckets is in debt. Such a key is
 // checked against that bucket, and so denied, although there is room.
 //
 // Suppose that costs come after the work. An attacker times a flood, so that its key finds room at
@@ -156,13 +156,13 @@ func (s *Store) fallBackToShared(sh *shard, limits []bucket, d Digest, now int64
 // A charge that finds room goes to the key's own bucket. Otherwise the reports of slack, which follow
 // no check, would keep the debt up for good. But the key still counts as new. Or the attacker would
 // let a cheap request end after each flood, and pass the next check with that bucket.
-func (s *Store) isHeldByDebt(sh *shard, limits []bucket, d Digest, t limit.Time) bool {
+func (s *Store) sharesDebt(sh *shard, limits []bucket, d Digest, t limit.Time) bool {
 	if sh.sharedCount == 0 {
 		return false
 	}
 	hasDebt := false
 	for i := range limits {
-		if e := sh.find(limits[i].id); e != nil && e.spec&heldFlag == 0 {
+		if e := sh.find(limits[i].id); e != nil && e.spec&sharedDebtFlag == 0 {
 			return false
 		}
 		hasDebt = hasDebt || isInDebt(s.load(sh, sh.find(sharedID(d, limits[i].part))), t)
@@ -211,7 +211,7 @@ func (s *Store) chooseSharedID(sh *shard, d Digest, part *limit.Part, index int)
 	if ofRule := sharedID(d, part); fits(1) || sh.find(ofRule) != nil {
 		return ofRule
 	}
-	// Share across rules. A debt of these buckets holds back no key that finds room, because other
+	// Share across rules. A debt of these buckets doesn't apply to a key that finds room, because other
 	// rules use them too.
 	withoutTag := Digest{Hi: d.Hi}
 	if ofLimit := sharedID(withoutTag, part); fits(2) || sh.find(ofLimit) != nil {
