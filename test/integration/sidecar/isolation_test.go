@@ -99,15 +99,16 @@ func TestOddExchangesHarmNobodyElse(t *testing.T) {
 	}))
 	defer app.Close()
 	sidecars := []string{startAlone(t, "9999/day", app.URL).proxy, startAlone(t, "9999/day", app.URL).proxy}
-	const times = 10
+	const times = 30
 	for path, want := range map[string]int{"refusal": 413, "redirect": 502, "status": 502, "short": 200, "raises": 200} {
 		t.Run(path, func(t *testing.T) {
 			// Without buffering, nginx passes the start of a broken response on.
 			url := startBalancingNginx(t, "proxy_buffering off;", sidecars...)
 			runs.Store(0)
-			got := count(times, func(int) int {
+			got := count(times, func(i int) int {
 				if path == "refusal" {
-					return post(t, url+path, 8_000_000, 8_000_000)
+					size := []int{100_000, 900_000, 8_000_000}[i%3]
+					return post(t, url+path, size, size)
 				}
 				status, _, _ := fetch("GET", url+path)
 				return status
@@ -122,8 +123,8 @@ func TestOddExchangesHarmNobodyElse(t *testing.T) {
 		const rule = "9999/day}\nexceptions: {api: {192.0.2.1: 0/day}"
 		url := startBalancingNginx(t, "", startAlone(t, rule, app.URL, "-hops", "2").proxy, startAlone(t, rule, app.URL, "-hops", "2").proxy)
 		for _, size := range []int{20_000, 900_000, 8_000_000} {
-			if got := count(times, func(int) int { return post(t, url, size, size, "X-Forwarded-For: 192.0.2.1") }); got != "map[429:10]" {
-				t.Errorf("status counts for %d bytes = %s, want map[429:10]", size, got)
+			if got := count(times, func(int) int { return post(t, url, size, size, "X-Forwarded-For: 192.0.2.1") }); got != "map[429:30]" {
+				t.Errorf("status counts for %d bytes = %s, want map[429:30]", size, got)
 			}
 			checkOthers(t, url)
 		}
