@@ -102,13 +102,13 @@ func TestOddExchangesHarmNobodyElse(t *testing.T) {
 	const times = 30
 	for path, want := range map[string]int{"refusal": 413, "redirect": 502, "status": 502, "short": 200, "raises": 200} {
 		t.Run(path, func(t *testing.T) {
-			// Without buffering, nginx passes the start of a broken response on.
-			url := startBalancingNginx(t, "proxy_buffering off;", sidecars...)
+			// Without buffering, nginx passes on each part of an upload, and the start of a broken response.
+			url := startBalancingNginx(t, "proxy_buffering off; proxy_request_buffering off;", sidecars...)
 			runs.Store(0)
 			got := count(times, func(i int) int {
 				if path == "refusal" {
 					size := []int{100_000, 900_000, 8_000_000}[i%3]
-					return post(t, url+path, size, size)
+					return post(t, url+path, size, size/10_000)
 				}
 				status, _, _ := fetch("GET", url+path)
 				return status
