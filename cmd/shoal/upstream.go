@@ -49,7 +49,12 @@ func (u *upstream) forward(w http.ResponseWriter, r *http.Request, holdsSlot boo
 		return
 	}
 	e := &exchange{upstream: u, holdsSlot: holdsSlot, client: w}
-	defer e.finishResponse(r) // also if httputil panics, because the response has broken off
+	if r.ContentLength != 0 {
+		e.upload = &upload{body: r.Body}
+		r = r.WithContext(r.Context()) // a copy, because a handler may not change its request
+		r.Body = e.upload
+	}
+	defer e.finishResponse() // also if httputil panics, because the response has broken off
 	proxy := httputil.ReverseProxy{
 		Rewrite:        u.rewrite,
 		Transport:      e,

@@ -60,12 +60,7 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		ctx, cancel = context.WithCancel(context.WithoutCancel(client))
 		defer func() { context.AfterFunc(client, cancel) }()
 	}
-	r = r.WithContext(httptrace.WithClientTrace(ctx, e.trace(r)))
-	if r.Body != nil {
-		e.upload = &upload{ReadCloser: r.Body}
-		r.Body = e.upload
-	}
-	return e.transport.RoundTrip(r)
+	return e.transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, e.trace(r))))
 }
 
 // trace returns the hooks by which the transport reports its progress with r.
@@ -105,8 +100,8 @@ func (e *exchange) prepareResponse(response *http.Response) error {
 	return nil
 }
 
-// finishResponse makes sure that the client of r gets all that the application has sent, and its end.
-func (e *exchange) finishResponse(r *http.Request) {
+// finishResponse makes sure that the client gets all that the application has sent, and its end.
+func (e *exchange) finishResponse() {
 	if e.currentProgress() != relaying {
 		return
 	}
@@ -121,7 +116,7 @@ func (e *exchange) finishResponse(r *http.Request) {
 	// net/http then waits for the client instead of closing the connection, and an HTTP/1.0 response
 	// never ends. So interrupt that read; Close waits for it.
 	_ = client.SetReadDeadline(time.Now())
-	_ = r.Body.Close()
+	_ = e.upload.body.Close()
 	_ = client.SetReadDeadline(time.Time{})
 }
 
@@ -157,7 +152,7 @@ func (e *exchange) handleNoAnswer(w http.ResponseWriter, err error) {
 
 // upload is a request body that records its end. The transport reads it in another goroutine.
 type upload struct {
-	io.ReadCloser
+	body       io.ReadCloser
 	isComplete atomic.Bool
 }
 
@@ -167,9 +162,13 @@ func (u *upload) Read(p []byte) (int, error) {
 		// closed the body, and that error would cut the response off.
 		return 0, io.EOF
 	}
-	n, err := u.ReadCloser.Read(p)
+	n, err := u.body.Read(p)
 	if errors.Is(err, io.EOF) {
 		u.isComplete.Store(true)
 	}
 	return n, err
 }
+
+// Close does nothing, because closing the body waits for the rest of it. httputil calls Close before it
+// returns, so an early response would not end until the client has sent everything.
+func (*upload) Close() error { return nil }

@@ -194,7 +194,7 @@ func TestOnlyAConnectionWithoutAnUploadIsReset(t *testing.T) {
 // The transport reads a body once more after its end, when net/http may have closed it.
 func TestCompleteUploadIsNotReadAgain(t *testing.T) {
 	body, sender := io.Pipe()
-	u := &upload{ReadCloser: body}
+	u := &upload{body: body}
 	sender.Close()
 	io.ReadAll(u)
 	body.Close()
