@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,22 +56,22 @@ func (l observedListener) Accept() (net.Conn, error) {
 type observedConn struct {
 	*net.TCPConn
 	ends      chan connectionEnd
-	bytesRead int
+	bytesRead atomic.Int64 // net/http may read in another goroutine while it closes
 }
 
 func (c *observedConn) Read(p []byte) (int, error) {
 	n, err := c.TCPConn.Read(p)
-	c.bytesRead += n
+	c.bytesRead.Add(int64(n))
 	return n, err
 }
 
 func (c *observedConn) CloseWrite() error {
-	c.ends <- connectionEnd{true, c.bytesRead}
+	c.ends <- connectionEnd{true, int(c.bytesRead.Load())}
 	return c.TCPConn.CloseWrite()
 }
 
 func (c *observedConn) Close() error {
-	c.ends <- connectionEnd{false, c.bytesRead}
+	c.ends <- connectionEnd{false, int(c.bytesRead.Load())}
 	return c.TCPConn.Close()
 }
 
