@@ -421,11 +421,12 @@ func TestWrongMethod(t *testing.T) {
 	})
 }
 
-// A zone may be any text, and is no part of the key.
+// A zone is no part of the key, and can't hide the address that a proxy has appended.
 func TestAddressWithZone(t *testing.T) {
 	simulate(t, func(s *server) {
 		s.expect(s.post("/take", `{"rule": "api", "address": "fe80::1%eth0"}`), 200, `"remaining":1`)
-		s.expect(s.post("/take", `{"rule": "api", "address": "fe80::1%a]b"}`), 200, `"remaining":0`)
+		s.expect(s.post("/take", `{"rule": "api", "address": "fe80::1%2"}`), 200, `"remaining":0`)
+		s.expect(s.post("/take", `{"rule": "api", "address": "::ffff:192.0.2.7%\", 203.0.113.9"}`), 400, `"field":"address"`)
 	})
 }
 

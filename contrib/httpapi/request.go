@@ -176,7 +176,7 @@ func (o jsonObject) addressKey() (string, error) {
 	}
 	key, ok := clientaddr.Default().KeyOfText(text)
 	if !ok {
-		return "", badRequest("address", "expected an IP address, with or without a port")
+		return "", badRequest("address", "expected one IP address, with or without a port")
 	}
 	return key, nil
 }

@@ -89,7 +89,7 @@ func unquote(s string) string {
 // isNodePort reports whether s is a port of RFC 7239, section 6: a number or an obfuscated port.
 func isNodePort(s string) bool {
 	if hidden, ok := strings.CutPrefix(s, "_"); ok {
-		return hidden != "" && strings.Trim(strings.ToLower(hidden), "abcdefghijklmnopqrstuvwxyz0123456789._-") == ""
+		return hidden != "" && isPlainName(hidden)
 	}
 	return isPort(s)
 }

@@ -68,9 +68,22 @@ func parseAddress(s string, isPort func(string) bool) (netip.Addr, bool) {
 	return parseHost(s[:colon])
 }
 
+// parseHost reads an address without brackets and port, and drops its zone.
+//
+// netip takes any text after a % for a zone. Suppose that a client sends ::ffff:192.0.2.7%" in
+// X-Forwarded-For, a proxy appends the real address, and a framework takes both for one quoted element.
+// The real address would be dropped with the zone, and the client could choose any key.
 func parseHost(s string) (netip.Addr, bool) {
 	a, err := netip.ParseAddr(s)
-	return a.Unmap().WithZone(""), err == nil
+	if err != nil || !isPlainName(a.Zone()) {
+		return netip.Addr{}, false
+	}
+	return a.Unmap().WithZone(""), true
+}
+
+// isPlainName reports whether s has only ASCII letters, digits, dots, underscores and hyphens.
+func isPlainName(s string) bool {
+	return strings.TrimLeft(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
 }
 
 // isPort reports whether s is a port number.
