@@ -1,4 +1,4 @@
-# Three pods of an application, each behind a sidecar, for Kubernetes 1.30 or later. See docs/sidecar.md.
+# Three pods that share their limits through sidecars, for Kubernetes 1.30 or later. See docs/sidecar.md.
 # Replace the image "shoal" below with that of a release, or with your build of Dockerfile.sidecar. Then:
 #
 #   kubectl create secret generic shoal --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
@@ -14,6 +14,30 @@ data:
   rules.yaml: |
     rules:
       api: 100/day fixed
+  # The snippet (limit) comes from docs/proxies.md.
+  Caddyfile: |
+    {
+      order forward_auth before basic_auth
+      admin off
+    }
+
+    (limit) {
+      @shoal expression true # or a forward_auth with a matcher would run first
+      forward_auth @shoal 127.0.0.1:7480 {
+        uri /auth/api
+        header_up Host {upstream_hostport}
+        header_up X-Forwarded-For {client_ip}
+        transport http {
+          dial_timeout 15s
+          response_header_timeout 15s
+        }
+      }
+    }
+
+    :8080 {
+      import limit
+      respond "Hello"
+    }
 ---
 apiVersion: v1
 kind: Service
@@ -38,8 +62,8 @@ spec:
   ports:
     - {name: peers, port: 7946, protocol: TCP}
 ---
-# The sidecar must see the addresses of the clients. With the type LoadBalancer, set
-# externalTrafficPolicy: Local. Behind an ingress, change the sidecar's -hops to 1.
+# Caddy must see the addresses of the clients. With the type LoadBalancer, set externalTrafficPolicy: Local.
+# Behind an ingress, set trusted_proxies and trusted_proxies_strict in the Caddyfile.
 apiVersion: v1
 kind: Service
 metadata:
@@ -67,7 +91,7 @@ spec:
       labels: {app: shoal}
     spec:
       automountServiceAccountToken: false
-      # The sum of preStop and the sidecar's shutdown (16 s), or the application's if that is longer.
+      # The sum of preStop, the application's longest request, and the sidecar's shutdown (16 s).
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
@@ -75,17 +99,13 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      containers:
+      initContainers:
         - name: shoal
           image: shoal
           imagePullPolicy: IfNotPresent
-          args:
-            - -rules=/etc/shoal/config/rules.yaml
-            - -upstream=http://127.0.0.1:3000
-            - -proxy=:8080=api
-            - -except=/health # anybody can call it without a limit
-            - -hops=0
-            - -ops=:7481
+          restartPolicy: Always # a native sidecar: it starts before the application, and stops after it
+          # The API stays on loopback, so it needs no token.
+          args: [-rules, /etc/shoal/config/rules.yaml, -no-token, -ops, ":7481"]
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -103,7 +123,6 @@ spec:
             - {name: SHOAL_MAX_MEMORY, value: 64Mi}
             - {name: GOMEMLIMIT, value: 230MiB}
           ports:
-            - {name: http, containerPort: 8080, protocol: TCP}
             - {name: ops, containerPort: 7481, protocol: TCP}
           readinessProbe: # the pod gets no requests until its sidecar is ready
             httpGet: {path: /readyz, port: ops}
@@ -113,12 +132,9 @@ spec:
             httpGet: {path: /healthz, port: ops}
             initialDelaySeconds: 5
             timeoutSeconds: 15
-          lifecycle:
-            preStop:
-              sleep: {seconds: 5} # until load balancers know that the pod is terminating
           resources:
             requests: {cpu: 100m, memory: 128Mi}
-            limits: {memory: 256Mi} # each open connection takes about 55 kB
+            limits: {memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -126,30 +142,33 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/shoal/config, readOnly: true}
             - {name: secret, mountPath: /etc/shoal/secret, readOnly: true}
-        # Replace this container with your application. It listens on loopback, so that nobody can
-        # bypass the limit. Routes that it reserves for localhost are now public.
+      containers:
+        # Caddy stands in for your application, which would call the JSON API at http://127.0.0.1:7480;
+        # see docs/other-languages.md.
         - name: app
-          image: busybox:stable
-          command:
-            - sh
-            - -c
-            - trap exit TERM; echo Hello >/tmp/index.html; echo ok >/tmp/health; httpd -f -p 127.0.0.1:3000 -h /tmp & wait
-          readinessProbe: # through the sidecar, because the kubelet can't reach loopback
-            httpGet: {path: /health, port: 8080}
-            periodSeconds: 2
-            timeoutSeconds: 15
+          image: caddy:2
+          command: [caddy, run, --config, /etc/shoal/config/Caddyfile]
+          env: # Caddy writes to these directories
+            - {name: XDG_CONFIG_HOME, value: /tmp}
+            - {name: XDG_DATA_HOME, value: /tmp}
+          ports:
+            - {name: http, containerPort: 8080, protocol: TCP}
+          readinessProbe: # a request would take a token
+            tcpSocket: {port: http}
+            periodSeconds: 1
           lifecycle:
             preStop:
-              # Stop after the sidecar's preStop and its 5 s of draining. Otherwise clients that keep
-              # their connections would get 502.
-              sleep: {seconds: 11}
+              sleep: {seconds: 5} # until load balancers know that the pod is terminating
           resources:
             requests: {cpu: 100m, memory: 32Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            capabilities:
+              drop: [ALL]
+              add: [NET_BIND_SERVICE] # the binary in Caddy's image has this capability, and can't start without it
           volumeMounts:
+            - {name: config, mountPath: /etc/shoal/config, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: config

@@ -55,12 +55,12 @@ func printRule(w io.Writer, rule *bucket.Rule) {
 		}
 	}
 	if _, concurrent := rule.Concurrent(); concurrent {
-		fmt.Fprintln(w, "  warning: only Go services and -proxy can use a concurrency limit; /auth and the JSON API answer with an error")
+		fmt.Fprintln(w, "  warning: only Go services can use a concurrency limit; the sidecar answers with an error")
 	}
 	for _, l := range rule.Limits() {
 		if l.Algorithm == bucket.LeakyBucket && l.Count > 0 {
 			longest := math.Ceil(float64(l.Capacity()) * l.Per.Seconds() / float64(l.Count))
-			fmt.Fprintf(w, "  warning: a request to /auth or -proxy waits in the queue for up to %.0f s; add that to the proxy's timeout\n", longest)
+			fmt.Fprintf(w, "  warning: a request to /auth waits in the queue for up to %.0f s; add that to the proxy's timeout\n", longest)
 		}
 		if looksLikeQuota(l) {
 			fmt.Fprintf(w, "  warning: %v is a token bucket, which starts full and refills, so it admits %d in its first period; "+
@@ -105,8 +105,7 @@ func keyOfClient(text string) string {
 	if network := exception.Network(text); network.Bits() > bits {
 		return finder.Key(network.Addr())
 	}
-	hasSeveralValues := strings.Contains(text, "/") // as in Envoy's key for an address and a path
-	if address, ok := clientaddr.Parse(text); ok && !hasSeveralValues {
+	if address, ok := clientaddr.Parse(text); ok {
 		return finder.Key(address)
 	}
 	if strings.HasPrefix(strings.ToLower(text), "bearer ") {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"log/slog"
-	"net"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
@@ -25,9 +24,7 @@ func envoyServer(node *cluster.Node, file *rules.File, o options, registry *prom
 		unmatchedCounter("descriptor", func() int64 { return service.Unmatched().Descriptor }))
 	s := grpc.NewServer(append(envoyrls.ServerOptions(), whenReadyForEnvoy(node))...)
 	envoyrls.Register(s, service)
-	connections := bounded.MaxConnections(1024, 8)
-	serve := func(l net.Listener) error { return s.Serve(bounded.Listener(l, connections)) }
-	return server{"envoy", o.envoyAddress, connections, serve, func(ctx context.Context) {
+	return server{"envoy", o.envoyAddress, bounded.MaxConnections(1024, 8), s.Serve, func(ctx context.Context) {
 		defer context.AfterFunc(ctx, s.Stop)()
 		s.GracefulStop()
 	}}, nil

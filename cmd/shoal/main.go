@@ -1,14 +1,12 @@
 // Shoal is a sidecar that provides Shoal's rate limits to proxies and to applications that aren't
-// written in Go. Run one beside each instance of the application; the sidecars form a cluster with
-// each other, and with Go services that have the same settings.
+// written in Go. Run one beside each instance of the proxy or the application; the sidecars form a
+// cluster with each other, and with Go services that have the same settings.
 //
-//	shoal -rules rules.yaml -upstream http://127.0.0.1:3000 -proxy 127.0.0.1:7479=api
 //	shoal -rules rules.yaml -no-token
 //	shoal check rules.yaml
 //
-// It is a reverse proxy for the application. It also serves package httpapi, Envoy's rate limit
-// protocol, health checks, metrics and the admin page, by default only on loopback. See
-// docs/sidecar.md.
+// It serves package httpapi, Envoy's rate limit protocol, health checks, metrics and the admin
+// page, by default only on loopback. See docs/sidecar.md.
 package main
 
 import (
@@ -79,9 +77,6 @@ type options struct {
 	noToken, showVersion                 bool
 	hosts                                []string
 	hops                                 int
-	upstream                             string // host:port of the application
-	proxies                              []proxyPort
-	exceptPaths                          []string
 }
 
 func parseOptions(args []string, stderr io.Writer) (options, error) {
@@ -101,17 +96,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 		o.hosts = append(o.hosts, name)
 		return nil
 	})
-	upstream := flags.String("upstream", "", "the `URL` of the application behind -proxy, such as http://127.0.0.1:3000")
-	var proxies []string
-	flags.Func("proxy", "`address=rules`: listen there, and pass the requests that the rules allow to -upstream, as in 127.0.0.1:7479=api,plan/header/X-User; may be repeated", func(text string) error {
-		proxies = append(proxies, text)
-		return nil
-	})
-	flags.Func("except", "an exact `path` for health checks, such as /health: -proxy passes GET, HEAD and OPTIONS for it without a limit; may be repeated", func(path string) error {
-		o.exceptPaths = append(o.exceptPaths, path)
-		return nil
-	})
-	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For; 0 if clients connect directly to -proxy")
+	flags.IntVar(&o.hops, "hops", 1, "the `number` of your own proxies that append to X-Forwarded-For")
 	flags.BoolVar(&o.showVersion, "version", false, "print the version and exit")
 	if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
 		return o, err
@@ -128,9 +113,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	if o.showVersion {
 		return o, nil
 	}
-	var proxyErr error
-	o.upstream, o.proxies, proxyErr = parseProxyFlags(*upstream, proxies)
-	return o, errors.Join(o.check(*upstream != "" || len(proxies) > 0), proxyErr, checkExceptPaths(o.exceptPaths, len(proxies) > 0))
+	return o, o.check()
 }
 
 // takeEnv reads and unsets an environment variable, so that cluster.ConfigFromEnv doesn't warn that
@@ -140,11 +123,7 @@ func takeEnv(name string) credential.Secret {
 	return credential.New(os.Getenv(name))
 }
 
-// servesAPI reports whether the user has chosen how callers of the HTTP API are authorized.
-func (o options) servesAPI() bool { return o.noToken || !o.token.IsZero() }
-
-// check returns all errors in the options. wantsProxy says that -upstream or -proxy is set.
-func (o options) check(wantsProxy bool) error {
+func (o options) check() error {
 	var errs []error
 	if o.rulesFile == "" {
 		errs = append(errs, errors.New("no rules file; use -rules FILE"))
@@ -152,7 +131,6 @@ func (o options) check(wantsProxy bool) error {
 	switch err := o.token.Check(); {
 	case o.noToken && !o.token.IsZero():
 		errs = append(errs, errors.New("both SHOAL_API_TOKEN and -no-token are set; choose one"))
-	case wantsProxy && !o.servesAPI(): // the API is off
 	case !o.noToken && err != nil:
 		errs = append(errs, fmt.Errorf("SHOAL_API_TOKEN %w, or use -no-token", err))
 	}
@@ -165,11 +143,8 @@ func (o options) check(wantsProxy bool) error {
 	if o.apiAddress == "" || o.opsAddress == "" { // the empty address would mean all interfaces
 		errs = append(errs, errors.New("-listen or -ops is empty; use an address such as 127.0.0.1:7480"))
 	}
-	if o.hops < 0 || o.hops > 16 {
-		errs = append(errs, fmt.Errorf("-hops is %d; it must be from 1 to 16, or 0 if clients connect directly to -proxy", o.hops))
-	}
-	if o.hops == 0 && !wantsProxy {
-		errs = append(errs, errors.New("-hops is 0, but only a proxy can ask /auth; remove -hops, or add -upstream and -proxy"))
+	if o.hops < 1 || o.hops > 16 {
+		errs = append(errs, fmt.Errorf("-hops is %d; it must be from 1 to 16", o.hops))
 	}
 	return errors.Join(errs...)
 }

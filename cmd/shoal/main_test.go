@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -78,16 +79,26 @@ func (o *output) await(t *testing.T, pattern *regexp.Regexp) string {
 	return ""
 }
 
-func awaitStatus(t *testing.T, url string, status int) {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if w, err := http.Get(url); err == nil {
-			w.Body.Close()
-			if w.StatusCode == status {
-				return
-			}
+// await waits until done returns true. what names the condition for a failure.
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("still waiting for %s", what)
 		}
 	}
-	t.Fatalf("%s doesn't answer %d", url, status)
+}
+
+func awaitStatus(t *testing.T, url string, status int) {
+	t.Helper()
+	await(t, fmt.Sprint("status ", status, " from ", url), func() bool {
+		w, err := http.Get(url)
+		if err != nil {
+			return false
+		}
+		w.Body.Close()
+		return w.StatusCode == status
+	})
 }
 
 // askEnvoy charges 7 tokens to the tenant acme, and sends a descriptor without a rule.
@@ -229,7 +240,6 @@ func TestCommandsOfTheDocs(t *testing.T) {
 }
 
 func TestCommandLine(t *testing.T) {
-	const app = "http://127.0.0.1:3000"
 	good, bad := rulesOfTheDocs(t), write(t, "rules:\n  api: 10/fortnight\n")
 	for _, tt := range []struct {
 		args        []string
@@ -260,21 +270,6 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"-no-token", "-rules", good, "-listen", ""}, "", "-listen or -ops is empty"},
 		{[]string{"-no-token", "-rules", good, "-listen", "127.0.0.1:0", "-ops", "7481"}, "", "-ops: listen tcp"},
 		{[]string{"-no-token", "-rules", good, "-hops", "17"}, "", "-hops is 17"},
-		{[]string{"-rules", good, "-upstream", app}, "", "-upstream needs an address"},
-		{[]string{"-rules", good, "-proxy", ":0=api"}, "", "-proxy needs the application's URL"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0"}, "", "needs an address and a rule"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", "=api"}, "", "needs an address and a rule"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", "8080=api"}, "", "needs an address and a rule"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api,"}, "", `-proxy has the invalid rule ""`},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api/header/"}, "", "-proxy has the invalid header name"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api/header/X User"}, "", "-proxy has the invalid header name"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-proxy", ":0=edge%2Ftenant,api@gold"}, "", `rule "api@gold": missing`},
-		{[]string{"-no-token", "-rules", good, "-except", "/health"}, "", "-except has no effect without -proxy; remove it"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "health"}, "", `-except "health" must be one exact path with a leading slash`},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "/a?b"}, "", "no query or pattern; write it as in -except /health"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "/static/*"}, "", `-except "/static/*" must be`},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", "/a,/b"}, "", "repeat the flag"},
-		{[]string{"-rules", good, "-upstream", app, "-proxy", ":0=api", "-except", ""}, "", `-except "" must be`},
 	} {
 		out := new(output)
 		err := run(t.Context(), tt.args, out, out)

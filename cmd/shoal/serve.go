@@ -41,8 +41,7 @@ func serve(ctx context.Context, o options, stderr io.Writer) (err error) {
 	}
 	defer release()
 	config.Log = log
-	// A version of the file that lacks a rule of -proxy is invalid, so such a reload changes nothing.
-	file, err := rules.Open(o.rulesFile, rules.Options{Log: log, Require: ruleNames(o.proxies)})
+	file, err := rules.Open(o.rulesFile, rules.Options{Log: log})
 	if err != nil {
 		return err
 	}
@@ -88,29 +87,26 @@ func reloadOnHangup(file *rules.File, log *slog.Logger) (stop func()) {
 type server struct {
 	flag, address  string
 	maxConnections int
-	serve          func(net.Listener) error // keeps at most maxConnections open
+	serve          func(net.Listener) error
 	stop           func(context.Context)
 }
 
 func newServers(node *cluster.Node, file *rules.File, o options, log *slog.Logger) ([]server, error) {
-	// Together, the servers use at most 11/16 of the process's file descriptor limit. The rest is
-	// left for the cluster.
-	servers := proxyServers(node, file, o, log)
-	if o.servesAPI() {
-		api, err := httpapi.New(node, httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken, Hosts: o.hosts, Hops: o.hops, Log: log})
-		if err != nil {
-			return nil, err
-		}
-		servers = append(servers, httpServer("listen", o.apiAddress, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)))
-	} else {
-		log.Info("the HTTP API is off; to serve it at -listen, set SHOAL_API_TOKEN or -no-token")
+	api, err := httpapi.New(node, httpapi.Options{Rule: file.Rule, Token: o.token, NoToken: o.noToken, Hosts: o.hosts, Hops: o.hops, Log: log})
+	if err != nil {
+		return nil, err
 	}
 	registry := prometheus.NewRegistry()
 	operations, err := operationsHandler(node, file, registry, o.adminPassword, log)
 	if err != nil {
 		return nil, err
 	}
-	servers = append(servers, httpServer("ops", o.opsAddress, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)))
+	// Together, the servers use less than half of the process's file descriptor limit. The rest is
+	// left for the cluster.
+	servers := []server{
+		httpServer("listen", o.apiAddress, bounded.MaxConnections(4096, 4), bounded.HTTPServer(whenReady(node, api), log)),
+		httpServer("ops", o.opsAddress, bounded.MaxConnections(64, 16), bounded.HTTPServer(operations, log)),
+	}
 	if o.envoyAddress == "" {
 		return servers, nil
 	}
@@ -150,17 +146,11 @@ func operationsHandler(node *cluster.Node, file *rules.File, registry *prometheu
 }
 
 func httpServer(flag, address string, connections int, s *http.Server) server {
-	serve := func(l net.Listener) error { return s.Serve(bounded.Listener(l, connections)) }
-	return server{flag, address, connections, serve, stopHTTP(s)}
-}
-
-// stopHTTP returns a function that lets the requests of s finish, and cuts them off when ctx ends.
-func stopHTTP(s *http.Server) func(ctx context.Context) {
-	return func(ctx context.Context) {
+	return server{flag, address, connections, s.Serve, func(ctx context.Context) {
 		if s.Shutdown(ctx) != nil {
 			_ = s.Close()
 		}
-	}
+	}}
 }
 
 // runServers serves until ctx ends or a server fails, and then stops all servers.
@@ -173,7 +163,7 @@ func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 			return fmt.Errorf("-%s: %w", s.flag, err)
 		}
 		log.Info("listening", s.flag, listener.Addr().String(), "max_connections", s.maxConnections)
-		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(listener)) }()
+		go func() { failed <- fmt.Errorf("-%s: %w", s.flag, s.serve(bounded.Listener(listener, s.maxConnections))) }()
 	}
 	select {
 	case <-ctx.Done():
@@ -183,25 +173,13 @@ func runServers(ctx context.Context, servers []server, log *slog.Logger) error {
 	}
 }
 
-// stopServers drains the servers for at most drainTimeout. The HTTP API stays open until the proxy
-// ports have drained, because the application may call it to finish its requests.
+// stopServers closes all ports at once, and lets running requests finish for at most drainTimeout.
 func stopServers(ctx context.Context, servers []server) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	var proxies, others sync.WaitGroup
-	for _, s := range servers { // the proxy ports come first
-		switch s.flag {
-		case "proxy":
-			proxies.Go(func() { s.stop(ctx) })
-		case "listen":
-			others.Go(func() {
-				proxies.Wait()
-				s.stop(ctx)
-			})
-		default:
-			others.Go(func() { s.stop(ctx) })
-		}
+	var stopping sync.WaitGroup
+	for _, s := range servers {
+		stopping.Go(func() { s.stop(ctx) })
 	}
-	proxies.Wait()
-	others.Wait()
+	stopping.Wait()
 }

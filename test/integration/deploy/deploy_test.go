@@ -62,6 +62,15 @@ func TestKubernetesFiles(t *testing.T) {
 	checkKinds(t, "sidecar.yaml", "apps/v1 Deployment", "v1 ConfigMap", "v1 Service", "v1 Service", "v1 Service")
 }
 
+// The Caddy of the sidecar's manifest has the snippet that package sidecar tests.
+func TestSidecarManifestHasTheSnippet(t *testing.T) {
+	words := func(text []byte) string { return strings.Join(strings.Fields(string(text)), " ") }
+	snippet := regexp.MustCompile(`(?ms)^\(limit\) \{.*?^\}`).FindSubmatch(read(t, "../docs/proxies.md"))[0]
+	if want := words(snippet); !strings.Contains(words(read(t, "sidecar.yaml")), want) {
+		t.Errorf("sidecar.yaml lacks %s", want)
+	}
+}
+
 // checkKinds parses a manifest, and compares the sorted kinds of its objects.
 func checkKinds(t *testing.T, file string, want ...string) {
 	t.Helper()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -113,9 +112,7 @@ func (a app) pods() []core.Pod {
 func urlOf(pod core.Pod) string { return "http://" + pod.Status.PodIP + ":8080" }
 
 func isReady(pod core.Pod) bool {
-	statuses := pod.Status.ContainerStatuses
-	areReady := !slices.ContainsFunc(statuses, func(s core.ContainerStatus) bool { return !s.Ready })
-	return pod.DeletionTimestamp == nil && len(statuses) > 0 && areReady
+	return pod.DeletionTimestamp == nil && len(pod.Status.ContainerStatuses) == 1 && pod.Status.ContainerStatuses[0].Ready
 }
 
 // saysReady asks the readiness probe of a replica.

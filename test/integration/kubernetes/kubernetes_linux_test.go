@@ -5,10 +5,10 @@
 // answers.
 //
 //	bash .ci/run kubernetes       the first deploy, a rolling restart, a killed pod and a repair
-//	bash .ci/nightly kubernetes   all events, and an application behind the sidecar
+//	bash .ci/nightly kubernetes   all events, and Caddy with the sidecar
 //
-// The test needs root, etcd, containerd, nft, busybox, and conda-forge's Kubernetes, runc, CNI
-// plugins and CoreDNS on the PATH. They run as an ordinary user in a sandbox without an uplink. One
+// The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins,
+// CoreDNS and Caddy on the PATH. They run as an ordinary user in a sandbox without an uplink. One
 // node without control groups can't show spreading, zones, memory limits, the autoscaler or the
 // NetworkPolicy.
 package kubernetes

@@ -21,7 +21,6 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
-	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 const (
@@ -39,16 +38,31 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// snippet returns a block of code in a language from a page of the docs. index starts at 0.
-func snippet(t *testing.T, page, language string, index int) string {
+func readPage(t *testing.T, page string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, "docs", page))
 	must(t, err)
-	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllSubmatch(text, -1)
+	return string(text)
+}
+
+// snippet returns a block of code in a language from a page of the docs. index starts at 0.
+func snippet(t *testing.T, page, language string, index int) string {
+	t.Helper()
+	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(readPage(t, page), -1)
 	if index >= len(blocks) {
 		t.Fatalf("%s has only %d blocks of %s", page, len(blocks), language)
 	}
-	return string(blocks[index][1])
+	return blocks[index][1]
+}
+
+// inlineCode returns the code in the running text of a page that begins with prefix.
+func inlineCode(t *testing.T, page, prefix string) string {
+	t.Helper()
+	code := regexp.MustCompile("`(" + regexp.QuoteMeta(prefix) + ".*?)`").FindStringSubmatch(readPage(t, page))
+	if code == nil {
+		t.Fatalf("%s has no code that begins with %q", page, prefix)
+	}
+	return code[1]
 }
 
 func write(t *testing.T, dir, name, text string) (path string) {
@@ -58,16 +72,9 @@ func write(t *testing.T, dir, name, text string) (path string) {
 	return path
 }
 
-// start runs a program in a directory until the end of the test, or until stop, which returns the
-// result of a graceful exit. The output is shown if the test fails.
-func start(t *testing.T, dir string, env []string, args ...string) (stop func() error) {
-	t.Helper()
-	signal := startWithSignals(t, dir, env, args...)
-	return func() error { return signal(syscall.SIGTERM) }
-}
-
-// startWithSignals is like start, but stop takes the signal to send.
-func startWithSignals(t *testing.T, dir string, env []string, args ...string) (stop func(os.Signal) error) {
+// start runs a program in a directory until the end of the test, or until stop, which sends a signal
+// and returns the result of the exit. The output is shown if the test fails.
+func start(t *testing.T, dir string, env []string, args ...string) (stop func(os.Signal) error) {
 	t.Helper()
 	output, err := os.CreateTemp(dir, "output")
 	must(t, err)
@@ -187,20 +194,4 @@ func (a *api) checkConnections(t *testing.T) {
 	if n := a.connections.Load(); n > 5 {
 		t.Errorf("the caller opened %d connections, want at most 5", n)
 	}
-}
-
-// buildSidecar returns the path of the program.
-func buildSidecar(t *testing.T) string {
-	t.Helper()
-	shoal := filepath.Join(t.TempDir(), "shoal")
-	if output, err := exec.Command("go", "build", "-C", root+"/cmd/shoal", "-o", shoal).CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v: %s", err, output)
-	}
-	return shoal
-}
-
-func awaitReady(t *testing.T, operations string) {
-	t.Helper()
-	program.AwaitPort(t, operations)
-	program.AwaitTrue(t, "the sidecar at "+operations, func() bool { return do(t, "GET", "http://"+operations+"/readyz", "") == http.StatusOK })
 }

@@ -4,10 +4,12 @@ package sidecar
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -46,35 +48,51 @@ func (s *service) start(t *testing.T, seeds []string) {
 	s.server = server
 }
 
-func (s *service) env() []string {
-	return []string{"SHOAL_URL=http://" + s.address + "/shoal", "SHOAL_API_TOKEN=" + token}
+const examplesPage = "other-languages.md"
+
+// example says how to run an example of the docs.
+type example struct {
+	name, language string
+	run            func(t *testing.T, env []string, code string) (address string)
 }
 
-func startFlask(t *testing.T, env []string) (address string) {
-	return startPython(t, env, snippet(t, "other-languages.md", "python", 0))
+var examples = []example{{"Flask", "python", startPython}, {"Express 4", "js", express(4)}, {"Express 5", "js", express(5)}}
+
+// start starts the example as the page has it.
+func (e example) start(t *testing.T, env []string) (address string) {
+	return e.run(t, env, snippet(t, examplesPage, e.language, 0))
 }
 
-func startPython(t *testing.T, env []string, app string, flags ...string) (address string) {
+// startBehindProxy is like start, but adds the page's lines for an application behind a proxy.
+func (e example) startBehindProxy(t *testing.T, env []string) (address string) {
+	return e.run(t, env, snippet(t, examplesPage, e.language, 0)+snippet(t, examplesPage, e.language, 1))
+}
+
+func startFlask(t *testing.T, env []string) (address string) { return examples[0].start(t, env) }
+
+func startPython(t *testing.T, env []string, code string) (address string) {
 	dir, address := t.TempDir(), program.FreeAddress(t)
-	write(t, dir, "app.py", app)
-	start(t, dir, env, append([]string{"gunicorn", "--workers", "2", "--bind", address, "app:app"}, flags...)...)
+	write(t, dir, "app.py", code)
+	start(t, dir, env, "gunicorn", "--workers", "2", "--bind", address, "app:app")
 	program.AwaitPort(t, address)
 	return address
 }
 
-func startExpress(t *testing.T, env []string) (address string) {
-	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS("testdata/express")))
-	install := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
-	install.Dir = dir
-	if output, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("npm ci: %v: %s", err, output)
+// express returns a function that runs code with a major version of Express.
+func express(version int) func(t *testing.T, env []string, code string) (address string) {
+	return func(t *testing.T, env []string, code string) string {
+		dir := t.TempDir()
+		must(t, os.CopyFS(dir, os.DirFS("testdata/express")))
+		install := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
+		install.Dir = dir
+		program.Must(t, install)
+		must(t, os.Symlink(fmt.Sprint("express", version), filepath.Join(dir, "node_modules/express")))
+		address := program.FreeAddress(t)
+		_, port, _ := net.SplitHostPort(address)
+		start(t, dir, append(env, "PORT="+port), "node", write(t, dir, "app.mjs", code))
+		program.AwaitPort(t, address)
+		return address
 	}
-	address = program.FreeAddress(t)
-	_, port, _ := net.SplitHostPort(address)
-	start(t, dir, append(env, "PORT="+port), "node", write(t, dir, "app.mjs", snippet(t, "other-languages.md", "js", 0)))
-	program.AwaitPort(t, address)
-	return address
 }
 
 // Flask under gunicorn, Express and three Go replicas share one limit, which survives a rolling
@@ -95,7 +113,10 @@ func TestLanguagesShareALimit(t *testing.T) {
 		s.start(t, seeds)
 	}
 	awaitCluster()
-	addresses := []string{startFlask(t, services[0].env()), startExpress(t, services[1].env()), services[2].address}
+	addresses := []string{services[0].address}
+	for i, e := range examples {
+		addresses = append(addresses, e.start(t, services[i].env()))
+	}
 
 	sent := 0
 	sendRequests := func(n int) {
@@ -123,16 +144,21 @@ func TestLanguagesShareALimit(t *testing.T) {
 	sendRequests(31)
 }
 
-func (a *api) env() []string {
-	return []string{"SHOAL_URL=http://" + a.address, "SHOAL_API_TOKEN=" + token, "PASSWORD=right"}
+// exampleEnv returns the environment of an example that calls the API at a URL.
+func exampleEnv(url string) []string {
+	return []string{"SHOAL_URL=" + url, "SHOAL_API_TOKEN=" + token, "PASSWORD=right"}
 }
+
+func (a *api) env() []string     { return exampleEnv("http://" + a.address) }
+func (s *service) env() []string { return exampleEnv("http://" + s.address + "/shoal") }
+func (s *sidecar) env() []string { return exampleEnv("http://" + s.api) }
 
 func TestExamplesWaitInAQueue(t *testing.T) {
 	const turn = 200 * time.Millisecond
-	for name, startApp := range map[string]func(*testing.T, []string) string{"Flask": startFlask, "Express": startExpress} {
-		t.Run(name, func(t *testing.T) {
+	for _, e := range examples {
+		t.Run(e.name, func(t *testing.T) {
 			a := startAPI(t, bucket.MustRule("api", "5/second leaky burst 20"))
-			url := "http://" + startApp(t, a.env()) + "/"
+			url := "http://" + e.start(t, a.env()) + "/"
 			do(t, "GET", url, "") // the application has started
 			began := time.Now()
 			if got := count(10, func(int) int { return do(t, "GET", url, "") }); got != "map[200:10]" || time.Since(began) < 9*turn {
@@ -165,7 +191,7 @@ func TestLoginAndCostOfFlask(t *testing.T) {
 
 func TestFlaskSettlesAnEstimateOfZero(t *testing.T) {
 	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("rows", "300/day fixed"))
-	app := strings.Replace(snippet(t, "other-languages.md", "python", 0), "cost=10", "cost=0", 1)
+	app := strings.Replace(snippet(t, examplesPage, "python", 0), "cost=10", "cost=0", 1)
 	url := "http://" + startPython(t, a.env(), app) + "/report"
 	if got := count(5, func(int) int { return do(t, "GET", url, "") }); got != "map[200:2 429:3]" {
 		t.Errorf("status counts of /report = %s, want map[200:2 429:3]", got)

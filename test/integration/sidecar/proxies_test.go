@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -27,14 +28,16 @@ type proxy struct {
 // proxies are those that use forward authentication.
 var proxies = []proxy{{"Caddy", caddy}, {"Traefik", traefik}}
 
-// nginxCommand takes the content of the block http.
-func nginxCommand(t *testing.T, dir, servers string) []string {
-	// Only root can choose a user, and nginx then insists on one that exists.
-	config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
-	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		config += kind + "_temp_path " + dir + ";\n"
-	}
-	return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+servers+"}\n")}
+// startNginx starts nginx with the content of its block http, and returns its URL.
+func startNginx(t *testing.T, servers string, replacements ...string) (url string) {
+	return startProxy(t, replacements, func(dir string, replace func(string) string) []string {
+		// Only root can choose a user, and nginx then insists on one that exists.
+		config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\nclient_max_body_size 10m;\n"
+		for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+			config += kind + "_temp_path " + dir + ";\n"
+		}
+		return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+replace(servers)+"}\n")}
+	})
 }
 
 func caddy(t *testing.T, dir string, hasLogin bool, fill func(string, int) string) []string {
@@ -87,7 +90,7 @@ func startProxy(t *testing.T, replacements []string, command func(dir string, re
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
 	users := write(t, dir, "htpasswd", "ann:{SHA}0nofEXcSAJSXFLGvmfBIpBb11vQ=\n") // the password is "right"
-	replacer := strings.NewReplacer(append(replacements, "127.0.0.1:8080", address, "/etc/nginx/htpasswd", users, "/etc/traefik/htpasswd", users)...)
+	replacer := strings.NewReplacer(append(replacements, "127.0.0.1:8080", address, "/etc/traefik/htpasswd", users)...)
 	args := command(dir, replacer.Replace)
 	for i, arg := range args {
 		args[i] = replacer.Replace(arg)
@@ -109,40 +112,25 @@ func ask(t *testing.T, method, url, forged string) (status int, header http.Head
 	return status, header
 }
 
-// nginx, Caddy and Traefik, each with its own sidecar, and a Go replica share one limit.
+// Caddy and Traefik, each with its own sidecar, and a Go replica share one limit.
 func TestProxiesShareALimit(t *testing.T) {
-	dir, shoal := t.TempDir(), buildSidecar(t)
-	rules := write(t, dir, "rules.yaml", "rules:\n  api: "+limit+"\n  exports: 2 concurrent\n")
-
 	var served atomic.Int64
 	handler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) })
 	app := httptest.NewServer(handler)
 	defer app.Close()
-	seed := program.FreeAddress(t)
-	node := startNode(t, seed)
+	sidecars := startSidecars(t, len(proxies), "rules: {api: "+limit+", exports: 2 concurrent}")
+	node := startNode(t, "127.0.0.1:0", sidecars[0].gossip)
 	replica := httptest.NewServer(httpmw.New(node, httpmw.ClientIP()).With(bucket.MustRule("api", limit)).Wrap(handler))
 	defer replica.Close()
 
-	urls, sidecars, stops := []string{replica.URL + "/"}, []string{}, []func() error{}
-	startSidecar := func(args ...string) {
-		operations := program.FreeAddress(t)
-		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=127.0.0.1:0", "SHOAL_SEEDS=" + seed, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
-		stops = append(stops, start(t, dir, env, append([]string{shoal, "-rules", rules, "-ops", operations}, args...)...))
-		awaitReady(t, operations)
+	urls := []string{replica.URL + "/"}
+	for i, p := range proxies {
+		urls = append(urls, p.start(t, false, "127.0.0.1:7480", sidecars[i].api, "127.0.0.1:3000", app.Listener.Addr().String()))
 	}
-	for _, p := range proxies {
-		api := program.FreeAddress(t)
-		startSidecar("-no-token", "-listen", api)
-		sidecars = append(sidecars, api)
-		urls = append(urls, p.start(t, false, "127.0.0.1:7480", api, "127.0.0.1:3000", app.Listener.Addr().String()))
-	}
-	port := program.FreeAddress(t)
-	startSidecar("-upstream", app.URL, "-proxy", port+"=api")
-	urls = append(urls, startNginx(t, "server { listen 127.0.0.1:8080; location / {\n"+snippet(t, "proxies.md", "nginx", 0)+"} }", "127.0.0.1:7479", port))
-	program.AwaitTrue(t, "four members", func() bool { return len(node.Status().Members) == 4 })
+	program.AwaitTrue(t, "three members", func() bool { return node.Ready() && len(node.Status().Members) == 3 })
 
-	for i := range 40 {
-		url, method := urls[i%4], []string{"GET", "POST"}[i/4%2]
+	for i := range 30 {
+		url, method := urls[i%3], []string{"GET", "POST"}[i/3%2]
 		status, header := ask(t, method, url, fmt.Sprint("203.0.113.", i))
 		seconds, _ := strconv.Atoi(header.Get("Retry-After"))
 		switch {
@@ -156,7 +144,7 @@ func TestProxiesShareALimit(t *testing.T) {
 	// A mistake in the proxy's configuration is no open door.
 	for i, p := range proxies {
 		for _, path := range []string{"/auth/apu", "/auth/exports", "/auth/api/header/X-Missing"} {
-			url := p.start(t, false, "/auth/api", path, "127.0.0.1:7480", sidecars[i], "127.0.0.1:3000", app.Listener.Addr().String())
+			url := p.start(t, false, "/auth/api", path, "127.0.0.1:7480", sidecars[i].api, "127.0.0.1:3000", app.Listener.Addr().String())
 			if status, _ := ask(t, "GET", url, "203.0.113.1"); status < 400 || status == http.StatusTooManyRequests {
 				t.Errorf("%s with %s: status = %d, want an error other than 429", p.name, path, status)
 			}
@@ -164,37 +152,11 @@ func TestProxiesShareALimit(t *testing.T) {
 	}
 
 	// The sidecars hand their counts over when they stop.
-	for _, stop := range stops {
-		must(t, stop())
+	for _, s := range sidecars {
+		must(t, s.stop(syscall.SIGTERM))
 	}
 	if status, _ := send(t, "GET", urls[0], ""); status != http.StatusTooManyRequests || served.Load() != 10 {
 		t.Errorf("at the end: status %d, and %d requests were served, want 10", status, served.Load())
-	}
-}
-
-// standalone is a sidecar without a cluster, which has the rule api.
-type standalone struct {
-	api, proxy string // addresses
-}
-
-// startAlone starts a standalone sidecar in front of the application at the URL upstream.
-func startAlone(t *testing.T, rule, upstream string, flags ...string) standalone {
-	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3)
-	s, operations := standalone{addresses[0], addresses[1]}, addresses[2]
-	command := []string{
-		buildSidecar(t), "-rules", write(t, dir, "rules.yaml", "rules: {api: "+rule+"}"), "-no-token", "-host", "shop.example",
-		"-listen", s.api, "-ops", operations, "-upstream", upstream, "-proxy", s.proxy + "=api",
-	}
-	start(t, dir, nil, append(command, flags...)...)
-	awaitReady(t, operations)
-	return s
-}
-
-// reset gives this test's address all its tokens back.
-func (s standalone) reset(t *testing.T) {
-	t.Helper()
-	if status := do(t, "POST", "http://"+s.api+"/reset", `{"rule": "api", "key": "127.0.0.1"}`, "Content-Type", "application/json"); status >= 300 {
-		t.Fatalf("status of /reset = %d, want success", status)
 	}
 }
 
@@ -204,7 +166,7 @@ func TestCaddyBehindALoadBalancer(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer app.Close()
 	const order = "order forward_auth before basic_auth"
-	url := proxy{"Caddy", caddy}.start(t, false, "127.0.0.1:7480", startAlone(t, "1/hour", app.URL).api, "127.0.0.1:3000", app.Listener.Addr().String(),
+	url := proxy{"Caddy", caddy}.start(t, false, "127.0.0.1:7480", startAPI(t, bucket.MustRule("api", "1/hour")).address, "127.0.0.1:3000", app.Listener.Addr().String(),
 		order, order+"\nservers {\ntrusted_proxies static 127.0.0.1/32\ntrusted_proxies_strict\n}")
 	got := []int{
 		do(t, "GET", url, "", "X-Forwarded-For", "203.0.113.1"),

@@ -29,12 +29,11 @@ import (
 )
 
 // startBalancingNginx starts nginx in front of several servers, with further directives for its
-// location. It gives a server up for 10 s after one failure. It sends "Connection: close", which
-// is the default of Debian's version.
+// location. Without max_fails=0, it gives a server up for 10 s after one failure. It sends
+// "Connection: close", which is the default of Debian's version.
 func startBalancingNginx(t *testing.T, directives string, servers ...string) (url string) {
 	return startNginx(t, "upstream app { server "+strings.Join(servers, "; server ")+"; }\n"+
-		"server { listen 127.0.0.1:8080; client_max_body_size 10m; location / {\n"+
-		snippet(t, "proxies.md", "nginx", 0)+"proxy_set_header Connection close;\n"+directives+"} }", "127.0.0.1:7479", "app")
+		"server { listen 127.0.0.1:8080; location / { proxy_pass http://app; proxy_set_header Connection close;\n"+directives+"} }")
 }
 
 // checkOthers checks that ten other clients are served.

@@ -34,7 +34,6 @@ var visits = []visit{
 	{name: "a redirect", line: "GET /old", status: 302},
 	{name: "an error of the site", line: "GET /error", status: 500},
 	{name: "a refusal of the site", line: "GET /busy", status: 429},
-	{name: "a slow response", line: "GET /slow", status: 200},
 	{name: "an event stream", line: "GET /events", status: 200},
 	{name: "a WebSocket", line: "GET /socket", headers: []string{"Connection: Upgrade", "Upgrade: websocket"}, status: 101},
 	{name: "a preflight", line: "OPTIONS /", headers: []string{"Origin: https://a.example", "Access-Control-Request-Method: PUT"}, status: 200},
@@ -56,11 +55,11 @@ var visits = []visit{
 func TestSitesWithAndWithoutTheSnippet(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(application))
 	defer app.Close()
-	sidecar := startAlone(t, "3/day", app.URL)
-	for name, configure := range map[string]siteCommand{"nginx": nginxSite, "Caddy": caddySite, "Traefik": traefikSite} {
+	sidecar := startSidecars(t, 1, "rules: {api: 3/day}")[0]
+	for name, configure := range map[string]siteCommand{"Caddy": caddySite, "Traefik": traefikSite} {
 		t.Run(name, func(t *testing.T) {
 			open := func(hasLimit bool) string {
-				addresses := []string{"127.0.0.1:7480", sidecar.api, "127.0.0.1:7479", sidecar.proxy, "127.0.0.1:3000", app.Listener.Addr().String()}
+				addresses := []string{"127.0.0.1:7480", sidecar.api, "127.0.0.1:3000", app.Listener.Addr().String()}
 				url := startProxy(t, addresses, func(dir string, replace func(string) string) []string { return configure(t, dir, hasLimit, replace) })
 				ask(t, "GET", url, "203.0.113.1")
 				return url
@@ -93,15 +92,12 @@ func application(w http.ResponseWriter, r *http.Request) {
 	case "/busy":
 		h.Set("Retry-After", "7")
 		w.WriteHeader(http.StatusTooManyRequests)
-	case "/slow":
-		time.Sleep(1200 * time.Millisecond)
 	case "/socket":
 		h["Connection"], h["Upgrade"] = r.Header["Connection"], r.Header["Upgrade"]
 		w.WriteHeader(http.StatusSwitchingProtocols)
 		return
 	case "/events":
 		h.Set("Content-Type", "text/event-stream")
-		h.Set("X-Accel-Buffering", "no")
 		fmt.Fprintln(w, "data: first")
 		http.NewResponseController(w).Flush()
 		<-r.Context().Done()
@@ -127,7 +123,7 @@ func (v visit) observe(t *testing.T, url string) string {
 		t.Errorf("status %d, want %d", response.StatusCode, v.status)
 	}
 	line, _ := bufio.NewReader(response.Body).ReadString('\n')
-	for _, name := range []string{"Date", "Connection", "RateLimit", "RateLimit-Policy"} {
+	for _, name := range []string{"Date", "Connection"} {
 		response.Header.Del(name)
 	}
 	// The two sites have different ports, and a redirect may be relative.
@@ -148,14 +144,6 @@ func readSite(t *testing.T, name string) string {
 func snippetBefore(t *testing.T, language string, index int, example string) string {
 	before, _, _ := strings.Cut(snippet(t, "proxies.md", language, index), example)
 	return before
-}
-
-func nginxSite(t *testing.T, dir string, hasLimit bool, replace func(string) string) []string {
-	site := readSite(t, "nginx.conf")
-	if hasLimit {
-		site = throughSidecar(t, site)
-	}
-	return nginxCommand(t, dir, replace(site))
 }
 
 func caddySite(t *testing.T, dir string, hasLimit bool, replace func(string) string) []string {

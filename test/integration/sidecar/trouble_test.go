@@ -21,9 +21,9 @@ func TestSidecarInTrouble(t *testing.T) {
 	t.Cleanup(app.Close)
 	a := startAPI(t, bucket.MustRule("api", "0/day"))
 	addresses := []string{"127.0.0.1:7480", a.address, "127.0.0.1:3000", app.Listener.Addr().String()}
-	urls := map[string]string{
-		"Flask":   "http://" + startFlask(t, a.env()) + "/",
-		"Express": "http://" + startExpress(t, a.env()) + "/",
+	urls := map[string]string{}
+	for _, e := range examples {
+		urls[e.name] = "http://" + e.start(t, a.env()) + "/"
 	}
 	for _, p := range proxies {
 		urls[p.name] = p.start(t, false, addresses...)

@@ -1,0 +1,64 @@
+//go:build programs
+
+package sidecar
+
+import (
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
+)
+
+// sidecar is a process of cmd/shoal, which keeps its addresses when it starts again.
+type sidecar struct {
+	gossip, api, operations string
+
+	start func()
+	stop  func(os.Signal) error
+}
+
+// startSidecars starts n sidecars with the text of a rules file, and waits until they are one
+// cluster.
+func startSidecars(t *testing.T, n int, rules string) (sidecars []*sidecar) {
+	t.Helper()
+	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3*n)
+	shoal, rulesFile := filepath.Join(dir, "shoal"), write(t, dir, "rules.yaml", rules)
+	program.Must(t, exec.Command("go", "build", "-C", root+"/cmd/shoal", "-o", shoal))
+	seeds := strings.Join(addresses[:n], ",")
+	for i := range n {
+		s := &sidecar{gossip: addresses[i], api: addresses[n+i], operations: addresses[2*n+i]}
+		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=" + s.gossip, "SHOAL_SEEDS=" + seeds, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
+		s.start = func() {
+			s.stop = start(t, dir, env, shoal, "-rules", rulesFile, "-no-token", "-host", "shop.example", "-listen", s.api, "-ops", s.operations)
+		}
+		s.start()
+		sidecars = append(sidecars, s)
+	}
+	awaitCluster(t, sidecars)
+	return sidecars
+}
+
+// awaitCluster waits until all sidecars are ready, and know each other.
+func awaitCluster(t *testing.T, sidecars []*sidecar) {
+	t.Helper()
+	for _, s := range sidecars {
+		url := "http://" + s.operations
+		program.AwaitPort(t, s.operations)
+		program.AwaitTrue(t, "the sidecar at "+url, func() bool {
+			return do(t, "GET", url+"/readyz", "") == http.StatusOK && traffic.SidecarHasMembers(url, len(sidecars))
+		})
+	}
+}
+
+// reset gives this test's address all its tokens of the rule api back.
+func (s *sidecar) reset(t *testing.T) {
+	t.Helper()
+	if status := do(t, "POST", "http://"+s.api+"/reset", `{"rule": "api", "key": "127.0.0.1"}`, "Content-Type", "application/json"); status >= 300 {
+		t.Fatalf("status of /reset = %d, want success", status)
+	}
+}
