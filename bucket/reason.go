@@ -13,9 +13,9 @@ const (
 	ByPenalty
 	// ByBlock means that the key is blocked for Decision.RetryAfter, whatever tokens it has.
 	ByBlock
-	// BySharedBucket means that the memory is or was full, and the bucket that the key shares with
-	// other new keys lacks the tokens. The key itself may have used none. It is also the reason if
-	// the memory has no room for a key's SlidingLog to grow beyond 16 tokens.
+	// BySharedBucket means that the memory is full, and the bucket that the key shares with other
+	// new keys lacks the tokens. The key itself may have used none. It is also the reason if the
+	// memory has no room for a key's SlidingLog to grow beyond 16 tokens.
 	BySharedBucket
 	// ByPolicy means that no replica that knows the key answered, and the FailurePolicy denied the
 	// request.

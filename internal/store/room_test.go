@@ -337,76 +337,21 @@ func heap() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// A key that finds room starts afresh, unless its shared bucket is in debt. No queue forms on a
-// shared bucket, because that debt would never end.
-func TestOnlyADebtOutlastsTheFlood(t *testing.T) {
-	for name, tt := range map[string]struct {
-		duringFlood store.Request
-		isAllowed   bool // afterwards
-	}{
-		"requests": {store.Request{Tokens: 5}, true},
-		"a queue":  {store.Request{Tokens: 5, MaxWait: 100 * 24 * time.Hour}, true},
-		"costs":    {store.Request{Op: store.Settle, Tokens: 5}, false},
-	} {
-		s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(10, day))
-		r := tt.duringFlood
-		r.Rule, r.Digest = rule, digest("alice")
-		for range 3 {
-			s.DuringFlood(r.Digest, func() { ask(t, s, r, 0) })
+// A caller gets no turn in a shared bucket, where it would wait for other keys even after the
+// memory has room again.
+func TestSharedBucketsHaveNoQueue(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(1, second))
+	busy := store.Request{Rule: rule, Digest: store.Digest{Hi: 1}, Tokens: 1, MaxWait: time.Hour}
+	quiet := store.Request{Rule: rule, Digest: store.Digest{Hi: 2}, Tokens: 1, MaxWait: time.Hour}
+	s.DuringFlood(busy.Digest, func() {
+		for range 200 {
+			ask(t, s, busy, 0)
 		}
-		if v := take(t, s, rule, "alice", 10, 0); v.Allowed != tt.isAllowed {
-			t.Errorf("%s: take(10) after the flood = %+v, want allowed %t", name, v, tt.isAllowed)
+		if v := ask(t, s, quiet, 0); v.Reason != store.BySharedBucket || v.RetryAfter != time.Second {
+			t.Errorf("Decide(quiet key) without room = %+v, want BySharedBucket, and a retry after 1s", v)
 		}
-	}
-}
-
-// The debt of a shared bucket doesn't concern a key that has a bucket under another limit.
-func TestKnownKeysIgnoreASharedDebt(t *testing.T) {
-	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(1, hour), tokenBucket(10, 10*day))
-	alice, stranger := store.Digest{Hi: 1}, store.Digest{Hi: 2}
-	ask(t, s, store.Request{Rule: rule, Digest: alice, Tokens: 1}, 0)
-	s.Sweep(clock.Instant(hour))
-	s.DuringFlood(stranger, func() { ask(t, s, store.Request{Rule: rule, Digest: stranger, Op: store.Settle, Tokens: 3}, hour) })
-	for d, want := range map[store.Digest]store.Reason{alice: 0, stranger: store.BySharedBucket} {
-		if v := ask(t, s, store.Request{Rule: rule, Digest: d, Tokens: 1}, hour); v.Reason != want {
-			t.Errorf("take(%v) = %+v, want reason %v", d, v, want)
-		}
-	}
-}
-
-// An attacker lets an expensive request end during each flood, and a cheap one after it. The bucket
-// that the cheap one creates doesn't free the key from the shared debt.
-func TestCheapCostDoesNotHideASharedDebt(t *testing.T) {
-	s, rule, got := newStore(1<<20), newRule(t, 0, tokenBucket(100, hour)), int64(0)
-	cost := func(tokens, now int64) {
-		ask(t, s, store.Request{Rule: rule, Digest: digest("eve"), Op: store.Settle, Tokens: tokens}, now)
-		got += tokens
-	}
-	for now := int64(0); now < hour/2; now += 2 * minute {
-		if !take(t, s, rule, "eve", 1, now).Allowed {
-			continue
-		}
-		end := now + 2*minute - second
-		s.Sweep(clock.Instant(end))
-		s.DuringFlood(digest("eve"), func() { cost(100, end) })
-		cost(1, end)
-	}
-	if got > 250 {
-		t.Errorf("the key got %d tokens in half an hour, want at most 250", got)
-	}
-}
-
-// Charges that follow no check, such as the reports of slack, don't keep a shared debt up.
-func TestUncheckedChargesDoNotRenewASharedDebt(t *testing.T) {
-	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(100, hour))
-	charge := func(key, tokens, now int64) {
-		ask(t, s, store.Request{Rule: rule, Digest: store.Digest{Hi: uint64(key)}, Op: store.Settle, Tokens: tokens}, now)
-	}
-	s.DuringFlood(store.Digest{}, func() { charge(1, 200, 0) })
-	for i := range int64(60) {
-		charge(2+i, 10, i*minute)
-	}
-	if v := ask(t, s, store.Request{Rule: rule, Digest: store.Digest{Hi: 100}, Tokens: 100}, hour); !v.Allowed {
-		t.Errorf("take(new key) after the debt's time = %+v, want allowed", v)
+	})
+	if v := ask(t, s, quiet, 0); !v.Allowed || v.Delay > 0 {
+		t.Errorf("Decide(quiet key) with room = %+v, want allowed without a delay", v)
 	}
 }

@@ -114,8 +114,8 @@ func (k keyBuckets) canQueue(part *limit.Part) bool {
 		return false
 	}
 	if k.isShared {
-		// A queue is a debt. New keys would stay on the shared bucket because of it, and join the
-		// queue, so it would outlast the flood.
+		// A turn can't be moved to another bucket. A caller that queued behind other keys would still
+		// wait for them long after the memory has room again. A denied caller asks again instead.
 		return false
 	}
 	if part.RefillsSteadily() {

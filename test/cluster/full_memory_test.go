@@ -3,13 +3,13 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -182,7 +182,8 @@ func (f *flood) during(do func()) {
 	}
 }
 
-// An attacker tries one key throughout a flood that comes and goes. It gets about twice its limit.
+// An attacker tries one key throughout a flood that comes and goes. Its costs are known in advance,
+// so it gets about twice its limit.
 func TestFloodGivesAKeyItsLimitOnceMore(t *testing.T) {
 	const rounds = 20
 	for _, limit := range []string{
@@ -191,34 +192,16 @@ func TestFloodGivesAKeyItsLimitOnceMore(t *testing.T) {
 		aloneAndInACluster(t, limit, func(s *sim.Cluster) {
 			rule, owner, asker := bucket.MustRule("api", limit), s.Replicas[0], s.Replicas[len(s.Replicas)-1]
 			cost, flood := rule.Limits()[0].Count, newFlood(s, owner)
-			take := func(key string) int64 { return asker.MustTake(rule, key, cost).Receipt.Tokens() }
-			// An attack returns the tokens that it has got in one round.
-			for i, tt := range []struct {
-				name   string
-				attack func(key string) (got int64)
-			}{
-				{"requests in the flood, and after it", func(key string) (got int64) {
-					flood.during(func() { got = take(key) })
-					return got + take(key)
-				}},
-				{"checks with room, and costs in the flood", func(key string) (got int64) {
-					if d, _ := asker.Peek(s.Context(), rule, key, 1); d.Allowed {
-						got = cost
-					}
-					flood.during(func() { chargeAfterwards(s, asker, rule, key, got) })
-					return got
-				}},
-			} {
-				key, start, got := owner.KeyOf(rule, i), time.Now(), int64(0)
-				for range rounds {
-					got += tt.attack(key)
-				}
-				// Both the key's own bucket and the shared one can give it that much.
-				bound := 2 * promise.FullMemory.Over(promise.Facts{Limit: rule.Limits()[0], Lasted: time.Since(start)})
-				s.Logf("%s: %d tokens", tt.name, got)
-				if got < cost || got > bound {
-					s.Errorf("%s: got %d tokens, want %d to %d", tt.name, got, cost, bound)
-				}
+			key, start, got := owner.KeyOf(rule, 0), time.Now(), int64(0)
+			take := func() { got += asker.MustTake(rule, key, cost).Receipt.Tokens() }
+			for range rounds {
+				flood.during(take)
+				take()
+			}
+			// The key's own bucket and the shared one can each give it a burst and the refill.
+			refill := int64(math.Ceil(float64(cost) * time.Since(start).Hours() / 24))
+			if bound := 2 * (cost + refill); got < cost || got > bound {
+				s.Errorf("the key got %d tokens, want %d to %d", got, cost, bound)
 			}
 		})
 	}
