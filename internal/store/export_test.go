@@ -22,3 +22,10 @@ func (s *Store) DuringFlood(d Digest, f func()) {
 	defer s.ruleBytes.of(d).Add(-flood)
 	f()
 }
+
+// WithoutAnyRoom calls f while the memory has no room even for another bucket of a stored key.
+func (s *Store) WithoutAnyRoom(f func()) {
+	s.usedBytes.Add(int64(s.maxBytes))
+	defer s.usedBytes.Add(-int64(s.maxBytes))
+	f()
+}

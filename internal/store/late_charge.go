@@ -59,7 +59,9 @@ func (s *Store) ChargeLate(c LateCharge, now clock.Instant) {
 		}
 		due[i] = used + owed
 	}
-	s.undoChargesWithoutRoom(sh, k, t.Now)
+	if _, isUndone := s.undoChargesWithoutRoom(sh, k, t.Now); isUndone || k.isShared {
+		sh.counts.overflows++
+	}
 	var forgiven int64
 	for i := range k.limits {
 		forgiven = max(forgiven, due[i]-k.limits[i].after.Used(t))

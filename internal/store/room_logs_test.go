@@ -251,3 +251,23 @@ func TestCopiesOfGrownLogs(t *testing.T) {
 		t.Errorf("Replace() with half the memory: stats %+v; want ErrNoRoom, and 1000 buckets within MaxBytes", stats)
 	}
 }
+
+// A charge counts once in Overflow, even if one limit uses a shared bucket and another one's log
+// can't grow.
+func TestSharedBucketAndLogWithoutRoomCountOnce(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, longLog, tokenBucket(1000, day))
+	take(t, s, newRule(t, 0, longLog), "alice", 20, 0)
+	for name, charge := range map[string]func(){
+		"Settle":     func() { ask(t, s, store.Request{Rule: rule, Digest: digest("alice"), Op: store.Settle, Tokens: 5}, 0) },
+		"ChargeLate": func() { s.ChargeLate(lateCharge(rule, 5), 0) },
+	} {
+		before := s.Stats().Overflow
+		s.WithoutAnyRoom(charge)
+		if stats := s.Stats(); stats.Overflow-before != 1 || stats.Shared == 0 {
+			t.Errorf("%s raises Overflow by %d, with %d shared buckets; want 1, and some", name, stats.Overflow-before, stats.Shared)
+		}
+	}
+	if got := used(t, s, rule, "alice", 0); got != 20 {
+		t.Errorf("the log has %d used tokens, want 20", got)
+	}
+}

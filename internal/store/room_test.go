@@ -355,3 +355,33 @@ func TestSharedBucketsHaveNoQueue(t *testing.T) {
 		t.Errorf("Decide(quiet key) with room = %+v, want allowed without a delay", v)
 	}
 }
+
+// A request without room counts once in Overflow. An operator's operations don't count, and nor does
+// an allowed Peek, because its charge follows.
+func TestOverflowCountsEachRequestOnce(t *testing.T) {
+	for name, tt := range map[string]struct {
+		request store.Request
+		want    int64
+	}{
+		"an allowed Take": {store.Request{Tokens: 1}, 1},
+		"a denied Take":   {store.Request{Tokens: 10}, 1},
+		"an allowed Peek": {store.Request{Op: store.Peek, Tokens: 1}, 0},
+		"a denied Peek":   {store.Request{Op: store.Peek, Tokens: 10}, 1},
+		"Settle":          {store.Request{Op: store.Settle, Tokens: 1}, 1},
+		"Inspect":         {store.Request{Op: store.Inspect}, 0},
+		"Reset":           {store.Request{Op: store.Reset}, 0},
+		"Block":           {store.Request{Op: store.Block, BlockFor: time.Hour}, 0},
+	} {
+		s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(10, day))
+		r := tt.request
+		r.Rule, r.Digest = rule, digest("alice")
+		s.DuringFlood(r.Digest, func() {
+			take(t, s, rule, "alice", 5, 0)
+			before := s.Stats().Overflow
+			ask(t, s, r, 0)
+			if got := s.Stats().Overflow - before; got != tt.want {
+				t.Errorf("%s raises Overflow by %d, want %d", name, got, tt.want)
+			}
+		})
+	}
+}

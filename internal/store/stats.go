@@ -16,10 +16,19 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 	sh.counts.debtTokens += most
 }
 
+// countOverflow counts an operation whose key lacks room, if that lack decides a request. A Peek
+// counts only if it is denied for that reason: then no charge follows that could count instead.
+func (sh *shard) countOverflow(op Op, reason Reason) {
+	isCharge := op == Take || op == Settle
+	if isCharge || reason == BySharedBucket {
+		sh.counts.overflows++
+	}
+}
+
 // Stats describes the memory of a Store, and the effects of a lack of memory.
 type Stats struct {
 	Buckets  int   // stored buckets, including full ones that await the next sweep
-	Shared   int   // how many of Buckets are shared by keys that found no room
+	Shared   int   // how many of Buckets are shared; they remain after the memory has room again
 	Bytes    int   // memory of the buckets, their limits and the retired copies
 	MaxBytes int   // Config.MaxBytes
 	Overflow int64 // requests that were decided by shared buckets, or whose log had no room to grow

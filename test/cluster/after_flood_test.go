@@ -152,3 +152,18 @@ func TestNewKeysPassWhenAReplicaIsBack(t *testing.T) {
 		}
 	})
 }
+
+// Under PeekFirst no charge follows a denial, so the denial itself must reach the metric.
+func TestPeeksDeniedByASharedBucketAreCounted(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := startSmallAlone(s), bucket.MustRule("api", "1000/day calendar")
+		invented, customers := neighbors(r, rule, 1)
+		floodWithLateCost(s, r, rule, invented, func() {
+			before := r.Metrics().Buckets.SharedDecisions
+			passed := peekFirst(s, r, rule, customers[0], 100, 1)
+			if counted := r.Metrics().Buckets.SharedDecisions - before; passed > 0 || counted != 100 {
+				s.Errorf("%d of 100 requests pass, and SharedDecisions rises by %d; want 0 and 100", passed, counted)
+			}
+		})
+	})
+}
