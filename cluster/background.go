@@ -122,7 +122,9 @@ func (n *Node) sweep(s *store.Store) {
 	idle.Repeat(n.ctx, s.SweepNeeded(), func() time.Duration {
 		again := s.Sweep(n.now())
 		stats := s.Stats()
-		isFull := stats.Shared > 0 || stats.Overflow > overflowBefore
+		// Only decisions show that the memory is full. The shared buckets of a daily quota remain for
+		// days after there is room again.
+		isFull := stats.Overflow > overflowBefore
 		overflowBefore = stats.Overflow
 		if !isFull {
 			return again

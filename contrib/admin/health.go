@@ -118,7 +118,7 @@ func decisionProblems(s *status) (problems []string) {
 		problems = append(problems, "Another replica is too slow: "+pluralize(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
 	}
 	wasRecentlyFull := r.FullMemoryEpisode != cluster.Episode{} && r.FullMemoryEpisode.SinceLast <= alertRange
-	if s.Metrics.Buckets.Shared > 0 || wasRecentlyFull {
+	if wasRecentlyFull {
 		problems = append(problems, "The memory for buckets is full, so new keys and keys with long logs may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
 	}
 	return problems

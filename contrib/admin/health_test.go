@@ -143,6 +143,8 @@ func TestClosedPort(t *testing.T) {
 	})
 }
 
+// The page reports full memory while it affects decisions, and not for as long as shared buckets
+// remain.
 func TestFirstLineNamesFullMemory(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r := s.Start(1, func(c *cluster.Config) { c.MaxMemory = 1 << 20 })[0]
@@ -151,9 +153,19 @@ func TestFirstLineNamesFullMemory(t *testing.T) {
 		for i := range 20_000 {
 			r.MustTake(rule, strconv.Itoa(i), 1)
 		}
+		time.Sleep(time.Minute + time.Second) // until the sweep
 		page := serverOn(s.T, r.Node, admin.Options{})
 		page.want(page.ask("GET", "/", nil), "The memory for buckets is full")
 		page.want(page.ask("POST", "/peek", form("exact", "19999"), "Accept", "text/html"), "a bucket that it shares with other keys")
+
+		for i := range 1000 {
+			r.MustReset(rule, strconv.Itoa(i))
+		}
+		time.Sleep(7 * time.Minute)
+		if m := r.Metrics().Buckets; m.Shared == 0 {
+			s.Fatalf("Metrics().Buckets = %+v, want shared buckets that remain", m)
+		}
+		page.want(page.ask("GET", "/", nil), "Healthy")
 	})
 }
 

@@ -167,3 +167,25 @@ func TestPeeksDeniedByASharedBucketAreCounted(t *testing.T) {
 		})
 	})
 }
+
+// The shared buckets of a daily quota outlast a flood. Status doesn't call the memory full because of
+// them, and so the log warns of the next flood too.
+func TestFullMemoryEndsWithTheFlood(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := startSmallAlone(s), bucket.MustRule("api", "1000/day calendar")
+		invented, _ := neighbors(r, rule, 0)
+		for floods := 1; floods <= 2; floods++ {
+			floodWithLateCost(s, r, rule, invented, func() {})
+			time.Sleep(time.Hour)
+			if m := r.Metrics().Buckets; m.Shared == 0 {
+				s.Fatalf("Metrics().Buckets = %+v, want shared buckets that remain", m)
+			}
+			if e := r.Status().Recent.FullMemoryEpisode; e.SinceLast < 59*time.Minute {
+				s.Errorf("FullMemoryEpisode an hour after flood %d = %+v, want the last event at least 59m ago", floods, e)
+			}
+			if found := warnings(r); len(found) != floods {
+				s.Errorf("warnings after flood %d = %q, want one for each flood", floods, found)
+			}
+		}
+	})
+}

@@ -64,7 +64,7 @@ func bucketMetrics() []Metric {
 		perStoreMetric("shoal.buckets", "{bucket}", Gauge, "Buckets in memory, including the copies for other replicas. Full buckets need no memory.", func(b *cluster.BucketMetrics) int64 { return int64(b.Buckets) }),
 		perStoreMetric("shoal.memory", "By", Gauge, "Memory used by buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.Bytes) }),
 		perStoreMetric("shoal.memory.limit", "By", Gauge, "Memory limit for buckets.", func(b *cluster.BucketMetrics) int64 { return int64(b.MaxBytes) }),
-		perStoreMetric("shoal.buckets.shared", "{bucket}", Gauge, "Buckets that several keys share because the memory is full.", func(b *cluster.BucketMetrics) int64 { return int64(b.Shared) }),
+		perStoreMetric("shoal.buckets.shared", "{bucket}", Gauge, "Buckets shared by keys without room. They remain until refilled.", func(b *cluster.BucketMetrics) int64 { return int64(b.Shared) }),
 		perStoreMetric("shoal.buckets.shared.decisions", "{decision}", Counter, "Decisions by shared buckets, or for a log without room to grow. Such a decision may deny a key early.", func(b *cluster.BucketMetrics) int64 { return b.SharedDecisions }),
 	}
 }
