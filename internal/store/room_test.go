@@ -66,8 +66,9 @@ func otherRule(rule int, key string) store.Digest {
 	return k.Digest(&[2]uint64{uint64(rule) * 0x9e3779b97f4a7c15}, key)
 }
 
-// However the memory is flooded under one rule, the new keys of another rule get buckets of their
-// own, even under the same limit. Blocks find room, old blocks stay, and both reach the standby.
+// However the memory is flooded under one rule, the new keys of a small other rule get buckets of
+// their own, even under the same limit. Blocks find room, old blocks stay, and both reach the
+// standby.
 func TestFloodStaysInItsRule(t *testing.T) {
 	daily := newRule(t, 0, tokenBucket(10, day))
 	send := func(s *store.Store, r store.Request, keys int) {

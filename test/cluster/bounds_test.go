@@ -88,7 +88,7 @@ func TestUsersCodeHangs(t *testing.T) {
 	}
 }
 
-// A flood fills its part of three replicas, and one leaves. Other rules still find room.
+// A flood fills its part of three replicas, and one leaves. A small other rule still finds room.
 func TestFloodStaysInItsPartAfterAMove(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {

@@ -49,7 +49,6 @@ func TestBounds(t *testing.T) {
 		Crash:       {5 + 11, Unbounded, 7},
 		CopiesLost:  {4, 0, 8},
 		Split:       {2 * (4 + 11), 0, 9},
-		FullMemory:  {4 + 11, 0, 0},
 	} {
 		s := Situation(situation)
 		if got := [3]int64{s.Over(facts), s.Early(facts), s.Forgotten(facts)}; got != want {

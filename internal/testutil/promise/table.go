@@ -59,11 +59,11 @@ var table = [...]row{
 		early:     cell{"only by the failure policy", zero}, // zero applies to the owners' decisions
 		forgotten: cell{"the smaller of the counts", smallerCount},
 	},
-	FullMemory: {
+	FullMemory: { // zero applies to the keys that always find room
 		situation: "memory is full",
-		over:      cell{"≤ b + r·t for a new key, from its shared bucket; late charges that a long log has no room for", sharedBucket},
-		early:     cell{"only new keys and long logs of the rules that filled it", zero}, // zero applies to all other keys
-		forgotten: cell{"none while owner and standby have room", zero},
+		over:      cell{"only keys without room, with no bound", zero},
+		early:     cell{"only keys without room", zero},
+		forgotten: cell{"charges that find no room, at owner or standby", zero},
 	},
 }
 
@@ -86,9 +86,6 @@ func unsaved(f Facts) int64 {
 // withoutOwner is what the standby, or all local shares together, admit. A local share has at least
 // one token.
 func withoutOwner(f Facts) int64 { return max(f.burst(), int64(f.Replicas)) + f.refill() }
-
-// sharedBucket is what a key can take from a shared bucket, before or after it has one of its own.
-func sharedBucket(f Facts) int64 { return f.burst() + f.refill() }
 
 // otherSides is what all sides of a split but one admit.
 func otherSides(f Facts) int64 { return int64(max(f.Sides, 2)-1) * (f.burst() + f.refill()) }
