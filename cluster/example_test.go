@@ -86,6 +86,7 @@ func serve(ctx context.Context, addr string, node *cluster.Node, handler http.Ha
 	err := server.ListenAndServe()
 	if errors.Is(err, http.ErrServerClosed) {
 		err = <-stopped
+		server.Close() // ends the streams that outlast Shutdown, which frees their slots
 	}
 	return errors.Join(err, node.Close())
 }
