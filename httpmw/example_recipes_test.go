@@ -94,6 +94,7 @@ func Example_recipes() {
 	mux.Handle("GET /export", limits.Rule("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
 	// Only failed logins count. A login in progress counts until it succeeds.
+	// Replace 401 with the status that your login sends for a wrong password, or no guess counts.
 	// "policy deny" fails closed, and the kill switch spares the rule unless you name it.
 	mux.Handle("POST /login", limits.Rule("login", "5/minute; policy deny", httpmw.OnlyStatus(401)).Wrap(login))
 
