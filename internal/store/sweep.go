@@ -10,10 +10,11 @@ import (
 
 const (
 	// The time between sweeps grows by 250 ms for every 16384 hash table slots. So sweeping costs
-	// 0.1% of a core, for any number of buckets.
+	// 0.1% of a core for up to four million slots, where the time reaches maxSweepInterval.
 	sweepInterval         = 250 * time.Millisecond
 	slotsPerSweepInterval = 16 << 10
-	// maxSweepInterval bounds the time for which a full bucket takes memory.
+	// maxSweepInterval bounds the time for which a full bucket takes memory, and the time until the
+	// node notices that the memory is full.
 	maxSweepInterval = time.Minute
 	// slotsPerLock is how many table slots Sweep scans before it releases a shard's lock.
 	slotsPerLock = 1024
@@ -38,7 +39,7 @@ func (s *Store) Sweep(at clock.Instant) (again time.Duration) {
 		return 0
 	}
 	soonest := sweepInterval * time.Duration(1+slots/slotsPerSweepInterval)
-	return max(soonest, min(time.Duration(first-now), maxSweepInterval))
+	return min(max(soonest, time.Duration(first-now)), maxSweepInterval)
 }
 
 // sweepShard removes the shard's full buckets, and shrinks its table if it is mostly empty. It

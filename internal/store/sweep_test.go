@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 func TestSweep(t *testing.T) {
@@ -33,6 +34,19 @@ func TestSweep(t *testing.T) {
 	take(t, s, newRule(t, 0, tokenBucket(1, day)), "alice", 1, 0)
 	if again := s.Sweep(clock.Instant(hour)); again != time.Minute {
 		t.Errorf("again in %v, want a minute at most", again)
+	}
+}
+
+// A node learns at each sweep whether its memory is full. So even the largest table is swept every
+// minute, or the admin page would call a flooded replica healthy in between.
+func TestLargeTableIsSweptEveryMinute(t *testing.T) {
+	size.Long(t)
+	s, rule := newStore(0), newRule(t, 0, tokenBucket(1, day))
+	for i := range 4_000_000 {
+		take(t, s, rule, strconv.Itoa(i), 1, 0)
+	}
+	if again := s.Sweep(0); again != time.Minute {
+		t.Errorf("Sweep() = %v, want 1m", again)
 	}
 }
 
