@@ -36,7 +36,7 @@ func TestExamplesBehindAProxy(t *testing.T) {
 	defer outgoingProxy.Close()
 	for _, e := range examples {
 		t.Run(e.name, func(t *testing.T) {
-			d := &deployment{sidecars: startSidecars(t, 2, "rules: {api: 5/day}"), lastClient: netip.MustParseAddr("127.0.1.0")}
+			d := &deployment{sidecars: startSidecars(t, 2, "rules: {api: 5/day; penalty 20/day fixed}"), lastClient: netip.MustParseAddr("127.0.1.0")}
 			for _, s := range d.sidecars {
 				d.apps = append(d.apps, e.startBehindProxy(t, append(s.env(), "http_proxy="+outgoingProxy.URL, "no_proxy=", "NO_PROXY=")))
 			}
@@ -205,14 +205,17 @@ func (d *deployment) testRefusedUploads(t *testing.T, url string) {
 	}
 }
 
-// useUpOwnLimit uses up the limit of 127.0.0.1, from which the test and the proxies connect.
+// useUpOwnLimit uses up the limit and the penalty of 127.0.0.1, from which the test and the proxies
+// connect.
 func useUpOwnLimit(t *testing.T, url string) {
 	t.Helper()
-	program.AwaitTrue(t, "a denial", func() bool { return do(t, "GET", url, "") == http.StatusTooManyRequests })
+	if got := count(30, func(int) int { return do(t, "GET", url, "") }); !strings.Contains(got, "429:") {
+		t.Fatalf("status counts = %s, want 429 after the limit", got)
+	}
 }
 
 // testRestart checks that an instance fails while its sidecar is down, and that HAProxy takes it out
-// for only that time. The health checks need no tokens.
+// for only that time. The health checks pass, although their address is under a penalty.
 func (d *deployment) testRestart(t *testing.T, haproxy string) {
 	first := "http://" + d.apps[0]
 	useUpOwnLimit(t, first)
