@@ -102,16 +102,17 @@ func (a app) awaitSidecars() {
 	})
 }
 
-// importCaddy makes an image of this machine's Caddy and its libraries, with the name of the
-// official one.
+// importCaddy makes an image of this machine's Caddy, with the name of the official one.
 func importCaddy(t *testing.T) {
 	path, err := exec.LookPath("caddy")
 	check(t, err)
 	files := map[string][]byte{}
 	files["usr/bin/caddy"], err = os.ReadFile(path)
 	check(t, err)
-	libraries, _ := exec.Command("ldd", path).Output() // fails for a static program, which needs none
-	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
+	// Caddy needs at most the dynamic loader and libc, like the shell. For a program without
+	// libraries, ldd wouldn't name the loader.
+	libraries := program.Must(t, exec.Command("ldd", "/bin/sh"))
+	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(libraries, -1) {
 		files[library[1:]], err = os.ReadFile(library)
 		check(t, err)
 	}
