@@ -68,8 +68,9 @@ func (o ruleOption) apply(r *Rule) error { return o(r) }
 // TokenBucket whose burst is at least a second of its rate, or a fault can lock out a client that
 // stayed within its limit.
 //
-// Callers that wait in Limiter.Wait and low-priority requests take no tokens from a penalty. A rule
-// can have several penalties. Refunds don't fill a penalty, but Limiter.Reset does.
+// Callers that wait in Limiter.Wait, low-priority requests and requests in Shadow mode take no
+// tokens from a penalty. A rule can have several penalties. Refunds don't fill a penalty, but
+// Limiter.Reset does.
 func WithPenalty(l Limit) RuleOption {
 	return ruleOption(func(r *Rule) error {
 		r.limits = append(r.limits, l)
