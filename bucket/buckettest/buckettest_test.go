@@ -126,6 +126,10 @@ func TestDenyKeyAndLimit(t *testing.T) {
 	want("bob", bucket.ByLimit, "quota")
 	limiter.DenyLimit("api", "ban", time.Hour)
 	want("bob", bucket.ByPenalty, "ban")
+	trial := bucket.MustRule("api", "5/second; penalty ban = 3/hour; mode shadow")
+	if d, err := limiter.Take(t.Context(), trial, "bob", 1); err != nil || d.WouldDeny {
+		t.Errorf("Take(penalized key) in shadow mode = %+v, %v; want the penalty ignored", d, err)
+	}
 	if d, err := limiter.Wait(t.Context(), rule, "bob", 1); d.Allowed || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Wait(denied key) = %+v, %v; want a denial and DeadlineExceeded", d, err)
 	}
@@ -135,11 +139,17 @@ func TestDenyKeyAndLimit(t *testing.T) {
 
 // Within a limit, every method has the same result as at a node.
 func TestCallsAreThoseOfANode(t *testing.T) {
-	rule, slots := bucket.MustRule("api", "10/hour"), bucket.MustRule("jobs", "2 concurrent")
+	for _, mode := range []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} {
+		t.Run(mode.String(), func(t *testing.T) { compareCalls(t, bucket.WithMode(mode)) })
+	}
+}
+
+func compareCalls(t *testing.T, mode bucket.RuleOption) {
+	rule, slots := bucket.MustRule("api", "10/hour", mode), bucket.MustRule("jobs", "2 concurrent", mode)
 	story := func(ctx context.Context, l bucket.Limiter) (lines []string) {
 		record := func(d bucket.Decision, err error) bucket.Receipt {
 			u, _ := l.Usage(ctx, rule, "a")
-			lines = append(lines, fmt.Sprint(d.Allowed, d.Reason, d.Receipt.Tokens(), err, u))
+			lines = append(lines, fmt.Sprint(d.Allowed, d.Reason, d.Receipt.Tokens(), d.Receipt.IsFree(), err, u))
 			return d.Receipt
 		}
 		receipt := record(l.TakeAtMost(ctx, rule, "a", 3))
@@ -150,6 +160,10 @@ func TestCallsAreThoseOfANode(t *testing.T) {
 		record(l.Adjust(ctx, rule, "a", -7))
 		record(l.Take(ctx, rule, "a", 11))
 		record(bucket.Decision{}, l.Refund(ctx, record(l.TakeAtMost(ctx, rule, "a", 50))))
+		receipt = record(l.TakeAtMost(ctx, rule, "a", 50))
+		for _, cost := range []int64{receipt.Tokens() - 1, 5, 0} {
+			receipt = record(l.Settle(ctx, receipt, cost))
+		}
 		record(l.Wait(ctx, l.InForce(rule, ""), "a", 1))
 		record(bucket.Decision{}, errors.Join(l.Block(ctx, rule, "a", time.Hour), l.Block(ctx, rule, "a", time.Minute)))
 		record(l.Take(ctx, rule, "a", 1))
@@ -157,7 +171,8 @@ func TestCallsAreThoseOfANode(t *testing.T) {
 		release, d, err := l.AcquireWait(ctx, slots, "a")
 		release()
 		record(d, err)
-		return lines
+		d, _ = l.Peek(ctx, rule, "a", 1)
+		return append(lines, fmt.Sprint("off: ", d.Path == bucket.PathOff))
 	}
 	synctest.Test(t, func(t *testing.T) {
 		node, err := cluster.Start(t.Context(), cluster.Config{})
