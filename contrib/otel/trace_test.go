@@ -112,3 +112,19 @@ func TestSpanShowsTheWaitAndWhoDecided(t *testing.T) {
 		check("standby", 100*time.Millisecond)
 	})
 }
+
+// The node counts a peek that decides a request, although the middleware knows only the wrapper.
+func TestPeekFirstIsCountedThroughTrace(t *testing.T) {
+	n := node(t, "a")
+	limits := httpmw.New(otel.Trace(n), httpmw.ClientIP()).Rule("peeked", "1/hour", httpmw.PeekFirst(), httpmw.OnlyStatus(http.StatusNotFound))
+	for range 3 {
+		limits.Wrap(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+	}
+	counts := map[string]int64{}
+	for _, d := range n.Metrics().Decisions {
+		counts[fmt.Sprint(d.Rule, " ", d.Outcome)] += d.Count
+	}
+	if counts["peeked allowed"] != 1 || counts["peeked denied"] != 2 {
+		t.Errorf("decisions = %v, want 1 allowed and 2 denied under the rule peeked", counts)
+	}
+}

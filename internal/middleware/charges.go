@@ -139,7 +139,7 @@ func (req *Request[R]) creditTokens(p *Part[R]) bucket.Decision {
 // chargeAtMost charges as many of the tokens as are available, and warns if that isn't all of them.
 // It is used for sliding logs, which can't go into debt.
 func (req *Request[R]) chargeAtMost(p *Part[R], tokens int64) (bucket.Decision, error) {
-	d, err := req.service.limiter.TakeAtMost(context.WithoutCancel(req.Context), p.Rule, p.Key, tokens)
+	d, err := req.service.limiter.TakeAtMost(req.followUpContext(), p.Rule, p.Key, tokens)
 	if err == nil && d.Receipt.Tokens() < tokens {
 		req.service.WarnOnce(req, "a part of a cost isn't charged, because a sliding log can't have a debt; choose another algorithm, such as sliding", p.Rule.Name())
 		return req.service.limiter.Peek(req.Context, p.Rule, p.Key, 1)

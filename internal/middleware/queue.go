@@ -153,7 +153,7 @@ func (req *Request[R]) restoreSpentBucket(p *Part[R]) {
 // chargeSpentBucket adds a final cost to the spent bucket of p. If that fails, later requests
 // merely queue in vain before they are denied.
 func (req *Request[R]) chargeSpentBucket(p *Part[R], cost int64) {
-	ctx := context.WithoutCancel(req.Context)
+	ctx := req.followUpContext()
 	var d bucket.Decision
 	var err error
 	if supportsDebt(req.RuleInForce(p)) {
