@@ -76,7 +76,7 @@ func ExampleNode_TakeAtMost() {
 	// false 0
 }
 
-// A filter for abuse denies an address everywhere for an hour.
+// A filter for abuse denies an address everywhere for an hour. Lifting the ban keeps the usage.
 func ExampleNode_Block() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{})
@@ -84,14 +84,26 @@ func ExampleNode_Block() {
 		panic(err)
 	}
 	defer node.Close()
-	api := bucket.MustRule("api", "100/minute")
+	api := bucket.MustRule("api", "1000/day fixed")
+	if _, err := node.Take(ctx, api, "203.0.113.7", 900); err != nil {
+		panic(err)
+	}
 
 	if err := node.Block(ctx, api, "203.0.113.7", time.Hour); err != nil {
 		panic(err)
 	}
 	d, err := node.Take(ctx, api, "203.0.113.7", 1)
 	fmt.Println(d.Allowed, d.RetryAfter.Round(time.Minute), err)
-	// Output: false 1h0m0s <nil>
+
+	err = node.Block(ctx, api, "203.0.113.7", 0)
+	if err != nil {
+		panic(err)
+	}
+	d, err = node.Take(ctx, api, "203.0.113.7", 1)
+	fmt.Println(d.Allowed, d.Remaining, err)
+	// Output:
+	// false 1h0m0s <nil>
+	// true 99 <nil>
 }
 
 // Exports leave 20 % of each user's tokens to the pages that the user opens.

@@ -149,3 +149,22 @@ func TestAcquireWaitShowsFreeSlots(t *testing.T) {
 		t.Errorf("AcquireWait() = %+v, %v; want allowed with 4 remaining", d, err)
 	}
 }
+
+// In Shadow mode, TakeAtMost grants 600 tokens and charges the 400 that are left. The other 200 are
+// never charged or refunded.
+func TestSettleAfterTakeAtMostInShadowMode(t *testing.T) {
+	n, rule := start(t, Config{}), bucket.MustRule("rows", "1000/day fixed; mode shadow")
+	for cost, want := range map[int64]int64{0: 600, 300: 900, 500: 1000, 600: 1000, 650: 1050} {
+		ctx, key := t.Context(), fmt.Sprint(cost)
+		take(t, n, rule, key, 600, true, 400)
+		granted, errTake := n.TakeAtMost(ctx, rule, key, 600)
+		settled, errSettle := n.Settle(ctx, granted.Receipt, cost)
+		usage, errUsage := n.Usage(ctx, rule, key)
+		if err := errors.Join(errTake, errSettle, errUsage); err != nil {
+			t.Fatal(err)
+		}
+		if tokens, used := settled.Receipt.Tokens(), usage.Limits[0].Used; tokens != cost || used != want {
+			t.Errorf("Settle(%d) = a receipt for %d tokens, with %d used; want %d and %d", cost, tokens, used, cost, want)
+		}
+	}
+}

@@ -3,7 +3,10 @@ package migrating
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -13,14 +16,37 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
+// limitInGuide returns the limit that the guide's table gives for a call of rate.NewLimiter.
+func limitInGuide(t *testing.T, limit rate.Limit, burst int) string {
+	t.Helper()
+	call := fmt.Sprintf("`rate.NewLimiter(%v, %d)`", limit, burst)
+	page := must(os.ReadFile("../../../docs/migrating/x-time-rate.md"))
+	row := regexp.MustCompile(regexp.QuoteMeta(call) + "[^|]*\\| `(.*?)`").FindSubmatch(page)
+	if row == nil {
+		t.Fatalf("the guide has no row for %s", call)
+	}
+	return string(row[1])
+}
+
+func TestXTimeRateSetLimit(t *testing.T) {
+	simulate(t, "another period", func(t *testing.T, node *cluster.Node) {
+		passes := func(limit rate.Limit, burst int) bool {
+			return must(node.Take(t.Context(), bucket.MustRule("api", limitInGuide(t, limit, burst)), "k", int64(burst))).Allowed
+		}
+		old := rate.NewLimiter(10, 20)
+		expect(t, "true true", old.AllowN(time.Now(), 20), passes(10, 20))
+		old.SetLimit(0.5)
+		old.SetBurst(1)
+		expect(t, "false false", old.Allow(), passes(0.5, 1))
+	})
+}
+
 func TestXTimeRate(t *testing.T) {
-	for text, tt := range map[string]struct {
+	for _, tt := range []struct {
 		limit rate.Limit
 		burst int
-	}{
-		"10/second burst 20": {10, 20},
-		"1 per 2s":           {rate.Every(2 * time.Second), 1},
-	} {
+	}{{10, 20}, {rate.Every(2 * time.Second), 1}, {2.5, 10}, {10, 0}} {
+		text := limitInGuide(t, tt.limit, tt.burst)
 		simulate(t, text, func(t *testing.T, node *cluster.Node) {
 			ctx, random := t.Context(), rand.New(rand.NewPCG(1, 2))
 			old, rule := rate.NewLimiter(tt.limit, tt.burst), bucket.MustRule("api", text)

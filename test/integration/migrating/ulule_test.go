@@ -18,6 +18,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
 )
 
 // memoryStore returns ulule's store without its goroutine, which never ends.
@@ -50,6 +51,21 @@ func TestUluleStore(t *testing.T) {
 		remaining := func(count int64) int64 { return must(l.Increment(t.Context(), "k", count)).Remaining }
 		expect(t, "2 4 0 2", remaining(4), remaining(-2), remaining(100), remaining(-3))
 	})
+}
+
+func TestUluleStoreUnderTheKillSwitch(t *testing.T) {
+	for change, reachedAfterwards := range map[string]string{"mode shadow": "true", "mode off": "false"} {
+		simulate(t, change, func(t *testing.T, node *cluster.Node) {
+			l := limiter.New(&Store{Node: node, Name: "api"}, limiter.Rate{Limit: 10, Period: time.Hour})
+			expect(t, "<nil>", operator.Change(node, nil, change))
+			for range 50 {
+				state := must(l.Get(t.Context(), "k"))
+				expect(t, "false 10", state.Reached, state.Remaining)
+			}
+			expect(t, "<nil>", operator.EndAll(node))
+			expect(t, reachedAfterwards, must(l.Get(t.Context(), "k")).Reached)
+		})
+	}
 }
 
 type failingStore struct{ limiter.Store }
