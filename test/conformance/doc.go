@@ -4,6 +4,10 @@
 //
 //	go test ./test/conformance -run TestWays/Envoy
 //
-// The scenarios are in scenarios_test.go, and frontends_test.go translates a request for each frontend. The
-// package is a module of its own, because it needs gin and Envoy's API.
+// The scenarios are in scenarios_test.go, and frontends_test.go translates a request for each frontend.
+//
+// A second table, in operator_test.go, crosses shadow mode and the kill switch with every way to
+// charge a request; charging_test.go lists those.
+//
+// The package is a module of its own, because it needs gin and Envoy's API.
 package conformance
