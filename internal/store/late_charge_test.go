@@ -113,3 +113,15 @@ func TestDoubtfulTokensAreForgivenAndCounted(t *testing.T) {
 		}
 	}
 }
+
+// After a fault, the requests of a key without room may reach its owner only as late charges. They
+// must still raise the alert for full memory.
+func TestLateChargeWithoutRoomIsCounted(t *testing.T) {
+	s, rule := newStore(1<<20), newRule(t, 0, tokenBucket(1000, 1000*day))
+	flood(t, s, rule, 0, second/30)
+	before := s.Stats().Overflow
+	s.ChargeLate(lateCharge(rule, 3), clock.Instant(second/30))
+	if counted := s.Stats().Overflow - before; counted != 1 {
+		t.Errorf("ChargeLate(key without room) raises Overflow by %d, want 1", counted)
+	}
+}
