@@ -17,6 +17,9 @@ const (
 	Unspecified Purpose = iota
 	// Admission marks a Peek that decides a request.
 	Admission
+	// PenaltyCheck marks a Peek at a shared penalty. It decides a request too, unless a shared bucket
+	// denies it, because the frontend ignores that denial.
+	PenaltyCheck
 	// FollowUp marks a Take that charges for a request that another call has decided.
 	FollowUp
 )
