@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -120,4 +121,46 @@ func TestImportLeavesNoDebt(t *testing.T) {
 			})
 		})
 	}
+}
+
+// startSmall starts a standalone replica with room for about 15,000 buckets.
+func startSmall(s *sim.Cluster) *sim.Replica {
+	return s.StartOn(s.Host(0), func(c *cluster.Config) { *c = cluster.Config{MaxMemory: 1 << 20, Log: c.Log} })
+}
+
+func TestImportReportsFullMemory(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		ctx, node, plan := s.Context(), startSmall(s).Node, bucket.MustRule("api", "10/minute; quota = 1000/month calendar")
+		for i := range 30_000 {
+			if err := importUsage(ctx, node, plan, fmt.Sprint(i), 700); err != nil {
+				if !strings.Contains(err.Error(), "MaxMemory") {
+					s.Errorf("importUsage(customer %d) = %v, want the remedy MaxMemory", i, err)
+				}
+				return
+			}
+			if usage, err := node.Usage(ctx, plan, fmt.Sprint(i)); err != nil || usage.Shared || usage.Limits[1].Used != 700 {
+				s.Fatalf("Usage(customer %d) = %+v, %v; want 700 used in its own bucket", i, usage, err)
+			}
+		}
+		s.Error("all customers are imported, want the memory to be full")
+	})
+}
+
+func TestNoticeIgnoresSharedBuckets(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, plan := startSmall(s), bucket.MustRule("api", "5000/minute; quota = 1000/month calendar")
+		r.MustTake(plan, "acme", 900)
+		for i := range 20_000 {
+			r.MustTake(plan, fmt.Sprint("invented ", i), 900)
+		}
+		isDue := noticeCheck(s.Context(), r.Node, plan)
+		if !isDue("acme") {
+			s.Error("isDue(customer at 90 %) = false, want true")
+		}
+		for i := range 100 {
+			if isDue(fmt.Sprint("idle ", i)) {
+				s.Fatal("isDue(customer without usage) = true, want false")
+			}
+		}
+	})
 }

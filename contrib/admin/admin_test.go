@@ -34,7 +34,7 @@ type server struct {
 }
 
 func newServer(t *testing.T) *server {
-	node, err := cluster.Start(t.Context(), cluster.Config{Name: "a", TopKeys: 10})
+	node, err := cluster.Start(t.Context(), cluster.Config{Name: "a", TopKeys: 10, MaxMemory: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ type findingStatus int
 
 const (
 	denied  findingStatus = iota
-	unclear               // denied only in shadow mode or on some plans, or the lookup failed
+	unclear               // denied only in shadow mode or on some plans, without room, or the lookup failed
 	allowed
 	unused
 )
@@ -127,7 +127,7 @@ func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (find
 		return f, err
 	}
 	f.Usage, f.Exists = &usage, isUsedOrBlocked(usage)
-	f.Standing, f.Verdict = verdict(d, f.Exists, a.node.InForce(t.Rule, t.Key).Mode())
+	f.Standing, f.Verdict = verdict(d, usage, a.node.InForce(t.Rule, t.Key).Mode())
 	f.Decision = &decision{
 		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny, Reason: d.Reason, Limit: d.Limit.String(),
 		Remaining: d.Remaining, RetryAfter: formatDuration(d.RetryAfter), ResetAfter: formatDuration(d.ResetAfter),
@@ -139,11 +139,18 @@ func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (find
 func isUsedOrBlocked(u bucket.Usage) bool { return u.BlockedFor > 0 || hasUsedTokens(u) }
 
 func hasUsedTokens(u bucket.Usage) bool {
-	isUsed := func(l bucket.LimitUsage) bool { return l.Used > 0 }
-	return slices.ContainsFunc(slices.Concat(u.Limits, u.Penalties), isUsed)
+	return slices.ContainsFunc(ownUsage(u), func(l bucket.LimitUsage) bool { return l.Used > 0 })
 }
 
-func verdict(d bucket.Decision, exists bool, mode bucket.Mode) (findingStatus, string) {
+// ownUsage returns the limits and penalties whose numbers are certainly the key's own.
+func ownUsage(u bucket.Usage) []bucket.LimitUsage {
+	if u.Shared {
+		return u.Penalties // only limits have shared buckets
+	}
+	return slices.Concat(u.Limits, u.Penalties)
+}
+
+func verdict(d bucket.Decision, usage bucket.Usage, mode bucket.Mode) (findingStatus, string) {
 	switch {
 	case mode == bucket.Off:
 		return allowed, "Allowed, because the rule is off."
@@ -151,7 +158,9 @@ func verdict(d bucket.Decision, exists bool, mode bucket.Mode) (findingStatus, s
 		return unclear, "Allowed only because the rule is in shadow mode: " + explainDenial(d)
 	case !d.Allowed:
 		return denied, "Denied: " + explainDenial(d)
-	case !exists:
+	case usage.Shared:
+		return unclear, "Allowed for now, but the memory is full, so the key shares a bucket with others."
+	case !isUsedOrBlocked(usage):
 		return unused, "No usage: nothing counts against this key."
 	}
 	return allowed, "Allowed."

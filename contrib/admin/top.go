@@ -32,7 +32,7 @@ type topKey struct {
 	Truncated           bool `json:",omitempty"`
 	Count, MaxOvercount int64
 	// Usage is the key's usage under the limit with the longest period, or nil if it could not be
-	// read in time.
+	// read in time or the key has no room.
 	Usage *bucket.LimitUsage `json:",omitempty"`
 }
 
@@ -65,13 +65,13 @@ func (a *admin) fetchTopKeys(ctx context.Context, n int) []topKeys {
 }
 
 // fetchQuotaUsage returns a key's usage under its quota, the limit with the longest period. It
-// returns nil if the usage can't be read.
+// returns nil if the usage can't be read, or is that of a shared bucket.
 func (a *admin) fetchQuotaUsage(ctx context.Context, k cluster.TopKey) *bucket.LimitUsage {
 	if k.Truncated {
 		return nil
 	}
 	usage, err := a.node.Usage(ctx, k.Rule, k.Key)
-	if err != nil {
+	if err != nil || usage.Shared {
 		return nil
 	}
 	longest := slices.MaxFunc(usage.Limits, func(a, b bucket.LimitUsage) int { return cmp.Compare(a.Limit.Per, b.Limit.Per) })

@@ -1,0 +1,48 @@
+package admin_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// The page neither shows nor changes a shared bucket as if it were a customer's own.
+func TestKeyWithoutRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules[0] = bucket.MustRule("login", "2/minute; penalty 1/day fixed")
+		for range 3 {
+			s.take("penalized")
+		}
+		time.Sleep(5 * time.Minute) // its bucket refills, and only the penalty remains
+		for i := range 40_000 {
+			s.take(fmt.Sprint("invented ", i))
+		}
+
+		for _, tt := range [][2]string{{"/reset", "ann"}, {"/give", "ann"}, {"/give", "penalized"}} {
+			w := s.ask("POST", tt[0], form("rule", "login", "key", tt[1], "tokens", "1"))
+			if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "nothing has changed; raise MaxMemory") {
+				t.Errorf("POST %s for %s = %d %s, want 404, and that nothing has changed", tt[0], tt[1], w.Code, w.Body)
+			}
+		}
+
+		for range 1000 {
+			s.take("ann")
+		}
+		s.want(s.ask("POST", "/peek", form("rule", "login", "key", "ann")), `"Exists":false`)
+		_, top, isListed := strings.Cut(s.ask("GET", "/top", nil).Body.String(), `"Key":"ann"`)
+		if entry, _, _ := strings.Cut(top, "}"); !isListed || strings.Contains(entry, "Usage") {
+			t.Errorf("GET /top has %q for the key, want an entry without usage", entry)
+		}
+
+		s.want(s.ask("POST", "/reset", form("rule", "login", "key", "penalized")), "nothing has changed in the bucket that it shares")
+		if d := s.take("penalized"); d.Reason == bucket.ByPenalty {
+			t.Errorf("Take() after the reset = %+v, want no penalty", d)
+		}
+	})
+}
