@@ -154,7 +154,15 @@ func count(n int, f func(i int) int) string {
 	return fmt.Sprint(statuses)
 }
 
-// api is the HTTP API on a standalone node.
+// healthRule returns the rule that the docs give the examples' health check.
+func healthRule(t *testing.T) *bucket.Rule {
+	t.Helper()
+	rule := new(bucket.Rule)
+	must(t, rule.Set(inlineCode(t, examplesPage, "health:")))
+	return rule
+}
+
+// api is the HTTP API on a standalone node with little memory.
 type api struct {
 	node        *cluster.Node
 	address     string
@@ -165,10 +173,10 @@ type api struct {
 
 func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
 	t.Helper()
-	node, err := cluster.Start(t.Context(), cluster.Config{})
+	node, err := cluster.Start(t.Context(), cluster.Config{MaxMemory: 1 << 20})
 	must(t, err)
 	t.Cleanup(func() { node.Close() })
-	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(rules...), NoToken: true})
+	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(append(rules, healthRule(t))...), NoToken: true})
 	must(t, err)
 	a := &api{node: node}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -35,7 +35,7 @@ func (s *service) start(t *testing.T, seeds []string) {
 	t.Helper()
 	rule := bucket.MustRule("api", limit)
 	s.node = startNode(t, s.gossip, seeds...)
-	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(rule), Token: credential.New(token)})
+	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(rule, healthRule(t)), Token: credential.New(token)})
 	must(t, err)
 	mux := http.NewServeMux()
 	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
@@ -165,6 +165,28 @@ func TestExamplesWaitInAQueue(t *testing.T) {
 				t.Errorf("status counts = %s after %v, want map[200:10] after at least %v", got, time.Since(began), 9*turn)
 			}
 			a.checkConnections(t)
+		})
+	}
+}
+
+// A flood has put all shared buckets of the rule api into debt, as the reports of slack do.
+func TestHealthCheckPassesInAFlood(t *testing.T) {
+	for _, e := range examples {
+		t.Run(e.name, func(t *testing.T) {
+			rule := bucket.MustRule("api", "10/day fixed; slack 4")
+			a := startAPI(t, rule)
+			for i := range 50_000 {
+				_, err := a.node.Adjust(t.Context(), rule, fmt.Sprint("invented ", i), 4)
+				must(t, err)
+			}
+			url := "http://" + e.start(t, a.env())
+			if page, health := do(t, "GET", url, ""), do(t, "GET", url+"/health", ""); page != 429 || health != 200 {
+				t.Errorf("statuses of / and /health = %d and %d, want 429 and 200", page, health)
+			}
+			a.server.Close()
+			if status := do(t, "GET", url+"/health", ""); status != 500 {
+				t.Errorf("status of /health without a sidecar = %d, want 500", status)
+			}
 		})
 	}
 }
