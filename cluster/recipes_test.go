@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,6 +57,27 @@ func TestDownloadsFollowAnOverride(t *testing.T) {
 			})
 		})
 	}
+}
+
+// However many downloads begin at once, together they get only the burst and the rate.
+func TestParallelDownloadsArePaced(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		node, rule := s.StartAlone().Node, bucket.MustRule("bytes", "100000/second")
+		var sent atomic.Int64
+		var downloads sync.WaitGroup
+		for range 100 {
+			downloads.Go(func() {
+				file := &slowReader{bytes.NewReader(make([]byte, 20_000)), s.Context(), node, rule, "alice"}
+				n, _ := file.Read(make([]byte, 20_000))
+				sent.Add(int64(n))
+			})
+		}
+		time.Sleep(time.Second + time.Millisecond)
+		if got := sent.Load(); got != 200_000 {
+			s.Errorf("%d bytes are sent in the first second, want 200000", got)
+		}
+		downloads.Wait()
+	})
 }
 
 func TestBlockedTenantGetsNoSpareCapacity(t *testing.T) {
