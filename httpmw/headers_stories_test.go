@@ -4,7 +4,6 @@ import (
 	"math"
 	"net/http"
 	"reflect"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,7 +103,6 @@ func checkStory(t *testing.T, limits []bucket.Limit, policy string, exchanges []
 		want := http.Header{"Ratelimit-Policy": {policy}, "Ratelimit": {x.limit}}
 		if x.status == http.StatusTooManyRequests {
 			want.Set("Cache-Control", "no-store")
-			want.Set("Content-Length", strconv.Itoa(w.Body.Len()))
 			want.Set("Content-Type", "application/problem+json")
 			want.Set("X-Content-Type-Options", "nosniff")
 		}

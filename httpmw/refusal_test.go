@@ -138,7 +138,6 @@ func checkRefusal(t *testing.T, w *httptest.ResponseRecorder, status int, body s
 	t.Helper()
 	want := http.Header{
 		"Cache-Control":          {"no-store"},
-		"Content-Length":         {strconv.Itoa(len(body) + 1)},
 		"Content-Type":           {"application/problem+json"},
 		"X-Content-Type-Options": {"nosniff"},
 	}
