@@ -33,6 +33,15 @@ func TestHello(t *testing.T) {
 	}
 }
 
+// A browser asks for the icon after each page, and still gets five greetings.
+func TestFaviconIsFree(t *testing.T) {
+	address := freeAddresses(t, 1)[0]
+	start(t, address)
+	if counts := statuses(10, address, address+"/favicon.ico"); counts[http.StatusOK] != 5 || counts[http.StatusNotFound] != 5 {
+		t.Errorf("statuses %v, want 5 times 200 and 5 times 404", counts)
+	}
+}
+
 // start runs the program until the end of the test.
 func start(t *testing.T, address string, env ...string) *exec.Cmd {
 	program := exec.CommandContext(t.Context(), os.Args[0], "-listen", address)
