@@ -211,6 +211,21 @@ func TestLoginAndCostOfFlask(t *testing.T) {
 	}
 }
 
+// A closed node reaches no owner, like one whose peer has just crashed. The failure policy admits a
+// login, and its refund fails.
+func TestFlaskLoginSurvivesALostRefund(t *testing.T) {
+	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("login", "3/day fixed"))
+	url := "http://" + startFlask(t, a.env())
+	must(t, a.node.Close())
+	refund, err := http.Post(a.server.URL+"/adjust", "application/json", strings.NewReader(`{"rule": "login", "key": "a", "cost": -1}`))
+	must(t, err)
+	refund.Body.Close()
+	login := do(t, "POST", url+"/login", "password=right", "Content-Type", "application/x-www-form-urlencoded")
+	if refund.StatusCode != 503 || login != 200 {
+		t.Errorf("statuses of a refund and a good login = %d and %d, want 503 and 200", refund.StatusCode, login)
+	}
+}
+
 func TestFlaskSettlesAnEstimateOfZero(t *testing.T) {
 	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("rows", "300/day fixed"))
 	app := strings.Replace(snippet(t, examplesPage, "python", 0), "cost=10", "cost=0", 1)
