@@ -171,9 +171,17 @@ func TestImportReportsFullMemory(t *testing.T) {
 func TestNoticeIgnoresSharedBuckets(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, plan := startSmall(s), bucket.MustRule("api", "5000/minute; quota = 1000/month calendar")
-		r.MustTake(plan, "acme", 900)
-		for i := range 20_000 {
-			r.MustTake(plan, fmt.Sprint("invented ", i), 900)
+		// The flood leaves room for neither new keys nor the per-minute bucket of acme.
+		quota := onlyQuota(r.Node, plan, "acme")
+		r.MustTake(quota, "acme", 900)
+		for i := range 25_000 {
+			r.MustTake(quota, fmt.Sprint("invented ", i), 900)
+		}
+		for i := range 10_000 {
+			r.MustTake(plan, fmt.Sprint("invented ", i), 1)
+		}
+		if usage, err := r.Usage(s.Context(), plan, "acme"); !usage.Shared {
+			s.Fatalf("Usage(acme) = %+v, %v; want Shared", usage, err)
 		}
 		isDue := noticeCheck(s.Context(), r.Node, plan)
 		if !isDue("acme") {

@@ -126,28 +126,13 @@ func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (find
 	if err != nil {
 		return f, err
 	}
-	f.Usage, f.Exists = &usage, isUsedOrBlocked(usage)
+	f.Usage, f.Exists = &usage, isUsedOrBlocked(a.withoutSharedLimits(ctx, t.Rule, t.Key, usage))
 	f.Standing, f.Verdict = verdict(d, usage, a.node.InForce(t.Rule, t.Key).Mode())
 	f.Decision = &decision{
 		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny, Reason: d.Reason, Limit: d.Limit.String(),
 		Remaining: d.Remaining, RetryAfter: formatDuration(d.RetryAfter), ResetAfter: formatDuration(d.ResetAfter),
 	}
 	return f, nil
-}
-
-// isUsedOrBlocked reports whether a key has used tokens, or is blocked.
-func isUsedOrBlocked(u bucket.Usage) bool { return u.BlockedFor > 0 || hasUsedTokens(u) }
-
-func hasUsedTokens(u bucket.Usage) bool {
-	return slices.ContainsFunc(ownUsage(u), func(l bucket.LimitUsage) bool { return l.Used > 0 })
-}
-
-// ownUsage returns the limits and penalties whose numbers are certainly the key's own.
-func ownUsage(u bucket.Usage) []bucket.LimitUsage {
-	if u.Shared {
-		return u.Penalties // only limits have shared buckets
-	}
-	return slices.Concat(u.Limits, u.Penalties)
 }
 
 func verdict(d bucket.Decision, usage bucket.Usage, mode bucket.Mode) (findingStatus, string) {

@@ -46,3 +46,29 @@ func TestKeyWithoutRoom(t *testing.T) {
 		}
 	})
 }
+
+// A customer's per-minute bucket has lost its room, but the quota is still the customer's own.
+func TestOwnQuotaBesideASharedBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules[0] = bucket.MustRule("api", "quota = 1000/month calendar")
+		flood := func() {
+			for i := range 20_000 {
+				s.take(fmt.Sprint("invented ", i))
+			}
+		}
+		for range 1000 {
+			s.take("ann")
+		}
+		flood()
+		s.rules[0] = bucket.MustRule("api", "10/minute; quota = 1000/month calendar")
+		flood() // the known keys take the rest of the memory
+
+		ann := form("rule", "api", "key", "ann", "tokens", "300")
+		s.want(s.ask("POST", "/peek", ann), `"Shared":true`)
+		s.want(s.ask("POST", "/peek", ann), `"Exists":true`)
+		s.want(s.ask("GET", "/top", nil), `"Used":1000`)
+		s.want(s.ask("POST", "/give", ann), "used to 700.")
+		s.want(s.ask("POST", "/reset", ann), "from 700 used to 0.")
+	})
+}

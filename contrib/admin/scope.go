@@ -54,7 +54,7 @@ func (a *admin) unusedKeyWarning(ctx context.Context, s scope) string {
 		return ""
 	}
 	for _, rule := range s.rules {
-		if usage, err := a.node.Usage(ctx, rule, s.key); err != nil || hasUsedTokens(usage) {
+		if usage, err := a.ownUsage(ctx, rule, s.key); err != nil || hasUsedTokens(usage) {
 			return ""
 		}
 	}

@@ -71,10 +71,13 @@ func (a *admin) fetchQuotaUsage(ctx context.Context, k cluster.TopKey) *bucket.L
 		return nil
 	}
 	usage, err := a.node.Usage(ctx, k.Rule, k.Key)
-	if err != nil || usage.Shared {
+	if err != nil {
 		return nil
 	}
 	longest := slices.MaxFunc(usage.Limits, func(a, b bucket.LimitUsage) int { return cmp.Compare(a.Limit.Per, b.Limit.Per) })
+	if own := a.withoutSharedLimits(ctx, k.Rule, k.Key, usage); !slices.Contains(own.Limits, longest) {
+		return nil
+	}
 	return &longest
 }
 

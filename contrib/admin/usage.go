@@ -1,0 +1,38 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// ownUsage is like Node.Usage, but leaves out the limits under which the key shares a bucket.
+func (a *admin) ownUsage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
+	usage, err := a.node.Usage(ctx, rule, key)
+	return a.withoutSharedLimits(ctx, rule, key, usage), err
+}
+
+// withoutSharedLimits removes from a key's usage the limits that may show a shared bucket.
+//
+// Usage.Shared doesn't say which those are. A customer's per-minute bucket refills, and loses its
+// room in a flood, while the monthly quota stays the customer's own. So each limit is read alone.
+func (a *admin) withoutSharedLimits(ctx context.Context, rule *bucket.Rule, key string, usage bucket.Usage) bucket.Usage {
+	if !usage.Shared {
+		return usage
+	}
+	usage.Limits = slices.DeleteFunc(slices.Clone(usage.Limits), func(l bucket.LimitUsage) bool {
+		alone, _ := bucket.NewRule(rule.FullName(), []bucket.Limit{l.Limit}) // can't fail: both come from a rule
+		u, err := a.node.Usage(ctx, alone, key)
+		return err != nil || u.Shared
+	})
+	return usage
+}
+
+// isUsedOrBlocked reports whether a key has used tokens, or is blocked.
+func isUsedOrBlocked(u bucket.Usage) bool { return u.BlockedFor > 0 || hasUsedTokens(u) }
+
+func hasUsedTokens(u bucket.Usage) bool {
+	isUsed := func(l bucket.LimitUsage) bool { return l.Used > 0 }
+	return slices.ContainsFunc(slices.Concat(u.Limits, u.Penalties), isUsed)
+}
