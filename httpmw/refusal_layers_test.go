@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -97,6 +98,13 @@ func TestNestedDenialDescribesTheInnerLimit(t *testing.T) {
 			fmt.Fprint(w, "from a cache")
 		})
 	}
+	withoutStatus := func(inner http.Handler) http.Handler { // as if an outer layer rendered errors
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			held := httptest.NewRecorder()
+			inner.ServeHTTP(held, r)
+			maps.Copy(w.Header(), held.Header())
+		})
+	}
 	const ofInner, ofOuter = "4000 of 10000, reset in 3600", "58 of 60, reset in 2"
 	for name, tt := range map[string]struct {
 		handler           func(inner http.Handler) http.Handler
@@ -108,6 +116,7 @@ func TestNestedDenialDescribesTheInnerLimit(t *testing.T) {
 		"a denied gRPC call": {direct, "6000", "application/grpc", 200, ofInner},
 		"a cost too high":    {direct, "20000", "text/plain", 400, ofInner},
 		"an invalid cost":    {direct, "-1", "text/plain", 400, ofOuter},
+		"a status to come":   {withoutStatus, "6000", "text/plain", 200, ofInner},
 		"a fallback":         {withFallback, "6000", "text/plain", 200, ofOuter},
 	} {
 		synctest.Test(t, func(t *testing.T) {
