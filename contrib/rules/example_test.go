@@ -37,7 +37,7 @@ func Example() {
 			http.Error(w, "try again", http.StatusServiceUnavailable)
 			return
 		}
-		httpmw.SetHeaders(w.Header(), rule, d)
+		httpmw.SetHeaders(w.Header(), node.InForce(rule, r.FormValue("user")), d)
 		if !d.Allowed {
 			http.Error(w, "too many attempts", http.StatusTooManyRequests)
 			return
