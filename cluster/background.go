@@ -50,10 +50,12 @@ import (
 //	package slack       "reporting slack"
 //	package slots       "slots"
 //	package membership  "joining", "probing", "watching a suspected member", "asking for a view",
-//	                    "tunneling gossip", "retiring a peer", "closing a peer"
+//	                    "tunneling gossip", "retiring a peer", "closing a peer",
+//	                    "looking up addresses"
 //
-// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only the
-// user's code can outlive Close, if it hangs: see package usercode and log_queue.go.
+// memberlist and gRPC have goroutines of their own, which Membership.Close stops, too. Only two
+// things can outlive Close: a canceled DNS query, until the resolver's timeout, and the user's code,
+// if it hangs; see package usercode and log_queue.go.
 
 // startLoops starts the loops that end with n.ctx.
 func (n *Node) startLoops() {

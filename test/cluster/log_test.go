@@ -137,7 +137,6 @@ func TestLogNamesWhoComesAndGoes(t *testing.T) {
 
 func TestReplicaThatCountsAloneSaysWhy(t *testing.T) {
 	sim.Long(t)
-	seeds := func(seeds ...string) sim.Option { return func(c *cluster.Config) { c.Seeds = seeds } }
 	finds := func(err error) sim.Option {
 		return func(c *cluster.Config) {
 			c.Seeds, c.Discover = nil, func(context.Context) ([]string, error) { return nil, err }
@@ -147,9 +146,9 @@ func TestReplicaThatCountsAloneSaysWhy(t *testing.T) {
 		option sim.Option
 		cause  string
 	}{
-		"a wrong port":        {seeds("10.0.0.1:7947"), "nothing listens.*10.0.0.1:7947"},
-		"a wrong host":        {seeds("10.0.0.9"), "10.0.0.9:7946"},
-		"itself and a typo":   {seeds("10.0.0.2", "10.0.0.9"), "10.0.0.9:7946"},
+		"a wrong port":        {withSeeds("10.0.0.1:7947"), "nothing listens.*10.0.0.1:7947"},
+		"a wrong host":        {withSeeds("10.0.0.9"), "10.0.0.9:7946"},
+		"itself and a typo":   {withSeeds("10.0.0.2", "10.0.0.9"), "10.0.0.9:7946"},
 		"a wrong secret":      {secret(ours), "another Secret or Cluster.*doesn't belong to this cluster"},
 		"a wrong cluster":     {func(c *cluster.Config) { c.Cluster = "other" }, "doesn't belong to this cluster"},
 		"Discover fails":      {finds(errors.New("access denied")), "a seed has no address.*access denied"},

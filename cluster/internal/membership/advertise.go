@@ -38,7 +38,7 @@ func (m *Membership) chooseAddress(ctx context.Context, seeds []string, last net
 		candidates = sourceIPs(seeds)
 	}
 	if host != "" {
-		named, err := lookupIPs(ctx, host)
+		named, err := m.dns.resolveIPs(ctx, host)
 		if err != nil && last.IsValid() {
 			return last // keep the address during an outage of the name server
 		}

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	resolveTimeout   = 2 * time.Second // bounds each lookup of Config.Discover, Seeds or Advertise
-	maxSeeds         = 1024            // bounds the seed addresses, which may all be dialed at once
-	maxDiscoverCalls = 2               // bounds concurrent calls of Config.Discover, which may hang
-	maxJoins         = 4               // missing seeds to join per search
-	maxLostJoins     = 2               // lost members to join per search
+	discoverTimeout  = 10 * time.Second // bounds each call of Config.Discover; see unansweredTimeout
+	maxSeeds         = 1024             // bounds the seed addresses, which may all be dialed at once
+	maxDiscoverCalls = 2                // bounds concurrent calls of Config.Discover, which may hang
+	maxJoins         = 4                // missing seeds to join per search
+	maxLostJoins     = 2                // lost members to join per search
 )
 
 // The intervals between searches; see nextInterval.
@@ -52,7 +52,7 @@ type discovery struct {
 
 // discover searches for missing replicas until Close.
 func (m *Membership) discover() {
-	d := &discovery{m: m, triedSeeds: map[string]bool{}, unloggedReasons: []error{errForeignSeed, errRefused, errSilentSeed, errNoAddress}}
+	d := &discovery{m: m, triedSeeds: map[string]bool{}, unloggedReasons: []error{errForeignSeed, errRefused, errSilentSeed, errSilentLookup, errNoAddress}}
 	interval := minSearchInterval
 	for m.ctx.Err() == nil {
 		complete := d.search()
@@ -96,9 +96,11 @@ func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 // can wait longer.
 func (d *discovery) search() (complete bool) {
 	seeds, seedsErr := d.m.findSeeds(d.m.ctx)
+	awaitsLookup := errors.Is(seedsErr, errUnanswered) && d.m.age() < unansweredTimeout
 	if address := d.m.chooseAddress(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
 		d.m.changeAddress(address.String())
 	}
+	d.m.dns.forgetUnused()
 	alive, lost := d.m.known.addresses()
 	hasSeedList := seedsErr == nil || len(seeds) > 0 // a failed lookup doesn't mean that the seeds are gone
 	if hasSeedList {
@@ -110,7 +112,14 @@ func (d *discovery) search() (complete bool) {
 	chosen, leavesOut := d.addUntriedSeeds(chooseJoinTargets(missing, lost), missing)
 	joinErrs := d.join(append(chosen, disagreeing...))
 	joinErrs = append(joinErrs, d.join(d.m.seeds.possibleRejecters())...)
-	d.m.triedAllSeeds.Store(!leavesOut)
+	switch {
+	case leavesOut:
+		d.m.setProgress(tryingSeeds)
+	case awaitsLookup:
+		d.m.setProgress(awaitingLookup)
+	default:
+		d.m.setProgress(triedAllSeeds)
+	}
 	if hasSeedList {
 		d.m.hasSearched.Store(true)
 	}
@@ -153,23 +162,29 @@ func (d *discovery) addUntriedSeeds(chosen, seeds []string) (_ []string, leavesO
 			chosen = append(chosen, seed)
 		}
 		d.triedSeeds[seed] = true
-		d.m.triedAllSeeds.Store(false) // search sets it again after the joins
+		d.m.setProgress(tryingSeeds) // search sets it again after the joins
 	}
 	return chosen, leavesOut
 }
 
 // findSeeds returns the addresses of replicas that may be running, from Config.Discover and
-// Config.Seeds.
+// Config.Seeds. An error that wraps errUnanswered means that a later search may find more.
 func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err error) {
-	seeds := m.config.Seeds
+	var discovered []string
 	if m.config.Discover != nil {
-		limited, cancel := context.WithTimeout(ctx, resolveTimeout)
+		wait, cancel := context.WithTimeout(ctx, lookupWaitTimeout)
 		defer cancel()
-		found := usercode.Call(limited, &m.discoverCalls, "", m.config.Discover)
-		seeds, err = slices.Concat(seeds, found.Value[:min(len(found.Value), maxSeeds)]), found.Err
+		discovered, err = m.discoverLookups.latest(wait, "Discover")
 	}
-	addresses, errSeeds := resolve(ctx, seeds)
+	addresses, errSeeds := m.dns.resolve(ctx, slices.Concat(m.config.Seeds, discovered))
 	return addresses[:min(len(addresses), maxSeeds)], errors.Join(err, errSeeds)
+}
+
+// callDiscover returns up to maxSeeds seeds from Config.Discover. It returns as soon as ctx ends,
+// even if Discover hangs.
+func (m *Membership) callDiscover(ctx context.Context, name string) ([]string, error) {
+	found := usercode.Call(ctx, &m.discoverCalls, name, m.config.Discover)
+	return found.Value[:min(len(found.Value), maxSeeds)], found.Err
 }
 
 // hasNoSeeds reports whether neither Config.Seeds nor Config.Discover is set.

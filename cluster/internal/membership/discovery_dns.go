@@ -9,16 +9,37 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
+
+// dnsTimeout ends a DNS lookup that hangs. The system's resolver usually gives up sooner.
+const dnsTimeout = time.Minute
+
+// resolver resolves the names in seeds and in Config.Advertise. Each name has its own lookup, so a
+// silent one holds up no other. The context of a method bounds only its wait; see [lookups.latest].
+type resolver struct {
+	hosts    *lookups[netip.Addr]
+	services *lookups[*net.SRV]
+}
+
+func newResolver(owner *Membership) resolver {
+	return resolver{hosts: newLookups(owner, dnsTimeout, lookupIPs), services: newLookups(owner, dnsTimeout, lookupSRV)}
+}
+
+// forgetUnused drops the names that haven't been resolved since the previous call.
+func (r resolver) forgetUnused() {
+	r.hosts.forgetUnused()
+	r.services.forgetUnused()
+}
 
 // resolve returns the IP:port addresses of all seeds. A seed has the form host:port. A host name
 // stands for all its addresses (A and AAAA records), and a name that begins with _ for all its
 // services (SRV records, RFC 2782). So a headless service of Kubernetes names every replica. If
 // some lookups fail, resolve returns the other addresses along with the error.
-func resolve(ctx context.Context, seeds []string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+func (r resolver) resolve(ctx context.Context, seeds []string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupWaitTimeout)
 	defer cancel()
-	return resolveAll(ctx, seeds, resolveSeed)
+	return resolveAll(ctx, seeds, r.resolveSeed)
 }
 
 // resolveAll calls resolveOne for all seeds concurrently.
@@ -32,12 +53,12 @@ func resolveAll(ctx context.Context, seeds []string, resolveOne func(context.Con
 	return slices.Concat(addresses...), errors.Join(errs...)
 }
 
-func resolveSeed(ctx context.Context, seed string) ([]string, error) {
+func (r resolver) resolveSeed(ctx context.Context, seed string) ([]string, error) {
 	if !strings.HasPrefix(seed, "_") {
-		return resolveHost(ctx, seed)
+		return r.resolveHost(ctx, seed)
 	}
 	name, _, _ := strings.Cut(seed, ":")
-	_, services, err := net.DefaultResolver.LookupSRV(ctx, "", "", name)
+	services, err := r.services.latest(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -45,31 +66,58 @@ func resolveSeed(ctx context.Context, seed string) ([]string, error) {
 	for _, s := range services {
 		targets = append(targets, net.JoinHostPort(s.Target, strconv.Itoa(int(s.Port))))
 	}
-	return resolveAll(ctx, targets, resolveHost) // a target is always a host, so records can't form a loop
+	return resolveAll(ctx, targets, r.resolveHost) // a target is always a host, so records can't form a loop
 }
 
-func resolveHost(ctx context.Context, seed string) (addresses []string, err error) {
+func (r resolver) resolveHost(ctx context.Context, seed string) (addresses []string, err error) {
 	host, port, err := net.SplitHostPort(seed)
 	if err != nil {
 		return nil, err
 	}
-	ips, err := lookupIPs(ctx, host)
+	ips, err := r.resolveIPs(ctx, host)
 	for _, ip := range ips {
 		addresses = append(addresses, net.JoinHostPort(ip.String(), port))
 	}
 	return addresses, err
 }
 
-// lookupIPs resolves host, which is a name or an IP literal.
-func lookupIPs(ctx context.Context, host string) ([]netip.Addr, error) {
+// resolveIPs resolves host, which is a name or an IP literal.
+func (r resolver) resolveIPs(ctx context.Context, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupWaitTimeout)
 	defer cancel()
+	return r.hosts.latest(ctx, host)
+}
+
+// lookupIPs asks DNS for the addresses of a host.
+func lookupIPs(ctx context.Context, host string) ([]netip.Addr, error) {
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	for i, ip := range ips {
 		ips[i] = ip.Unmap()
 	}
 	return slices.DeleteFunc(ips, netip.Addr.IsUnspecified), err // some name servers answer 0.0.0.0 for blocked names
+}
+
+// lookupSRV asks DNS for the SRV records of a name, and returns as soon as ctx ends.
+//
+// LookupSRV ignores a cancellation while it waits for a name server, which would delay Close by
+// 5 s. So a canceled query is left to time out in its own goroutine, as package net does for hosts.
+func lookupSRV(ctx context.Context, name string) ([]*net.SRV, error) {
+	type result struct {
+		services []*net.SRV
+		err      error
+	}
+	done := make(chan result, 1)
+	go func() {
+		_, services, err := net.DefaultResolver.LookupSRV(ctx, "", "", name)
+		done <- result{services, err}
+	}()
+	select {
+	case r := <-done:
+		return r.services, r.err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }

@@ -9,10 +9,11 @@ import (
 
 // The reasons why a replica finds no cluster. docs/troubleshooting.md has a section for each.
 var (
-	errForeignSeed = errors.New("a seed answers, but has another Secret or Cluster")
-	errRefused     = errors.New("nothing listens at the address of a seed; compare Seeds with the Bind of the other replicas")
-	errSilentSeed  = errors.New("a seed doesn't answer; check that Seeds has the port of Bind, not the HTTP port, and that firewalls allow TCP and UDP traffic to it")
-	errNoAddress   = errors.New("a seed has no address; check the names in Seeds, and Discover")
+	errForeignSeed  = errors.New("a seed answers, but has another Secret or Cluster")
+	errRefused      = errors.New("nothing listens at the address of a seed; compare Seeds with the Bind of the other replicas")
+	errSilentSeed   = errors.New("a seed doesn't answer; check that Seeds has the port of Bind, not the HTTP port, and that firewalls allow TCP and UDP traffic to it")
+	errSilentLookup = errors.New("DNS or Discover doesn't answer; check the name servers in /etc/resolv.conf, or the service that Discover asks")
+	errNoAddress    = errors.New("a seed has no address; check the names in Seeds, and Discover")
 )
 
 // classifyJoinError maps the error of a join to one of the reasons above. It matches the error's
@@ -34,16 +35,29 @@ func classifyJoinError(err error) error {
 // every seed answered. lookupErr comes from resolving the seeds, and joinErrs from joining their
 // addresses.
 func explainSearchFailure(addresses []string, lookupErr error, joinErrs []error) error {
-	for _, reason := range []error{errForeignSeed, errRefused, errSilentSeed} {
-		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classifyJoinError(err) == reason }); i >= 0 {
-			return fmt.Errorf("%w (%w)", reason, joinErrs[i])
-		}
-	}
+	joinErr := explainJoinFailure(joinErrs)
 	switch {
+	case errors.Is(joinErr, errForeignSeed):
+		return joinErr
+	case errors.Is(lookupErr, errUnanswered): // the unanswered name may list the running replicas
+		return fmt.Errorf("%w (%w)", errSilentLookup, lookupErr)
+	case joinErr != nil:
+		return joinErr
 	case lookupErr != nil:
 		return fmt.Errorf("%w (%w)", errNoAddress, lookupErr)
 	case len(addresses) == 0:
 		return errNoAddress
+	}
+	return nil
+}
+
+// explainJoinFailure returns the most informative reason for the errors of joins, or nil if there
+// are none.
+func explainJoinFailure(joinErrs []error) error {
+	for _, reason := range []error{errForeignSeed, errRefused, errSilentSeed} {
+		if i := slices.IndexFunc(joinErrs, func(err error) bool { return classifyJoinError(err) == reason }); i >= 0 {
+			return fmt.Errorf("%w (%w)", reason, joinErrs[i])
+		}
 	}
 	return nil
 }

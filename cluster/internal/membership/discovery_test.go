@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/shoal-dev/shoal/cluster/internal/usercode"
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
@@ -25,11 +24,11 @@ func TestResolveSeeds(t *testing.T) {
 		{[]string{"[fd00::1]:7946", "[::ffff:10.0.0.1]:2"}, []string{"[fd00::1]:7946", "10.0.0.1:2"}, false},
 		{[]string{"no..name:7946", "10.0.0.1:1"}, []string{"10.0.0.1:1"}, true}, // DNS isn't asked for such a name
 	} {
-		if got, err := resolve(t.Context(), tt.seeds); !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
+		if got, err := newLookupOwner(t).dns.resolve(t.Context(), tt.seeds); !slices.Equal(got, tt.want) || (err != nil) != tt.fails {
 			t.Errorf("resolve(%q) = %q, %v; want %q, failure %t", tt.seeds, got, err, tt.want, tt.fails)
 		}
 	}
-	if got, err := resolve(t.Context(), []string{"localhost:7946"}); err != nil || !slices.Contains([]string{"127.0.0.1:7946", "[::1]:7946"}, got[0]) {
+	if got, err := newLookupOwner(t).dns.resolve(t.Context(), []string{"localhost:7946"}); err != nil || !slices.Contains([]string{"127.0.0.1:7946", "[::1]:7946"}, got[0]) {
 		t.Errorf("resolve(localhost:7946) = %q, %v; want a loopback address", got, err)
 	}
 }
@@ -125,7 +124,7 @@ func TestLostAddresses(t *testing.T) {
 // Discover names too many addresses, and others each time.
 func TestSeedsAreBounded(t *testing.T) {
 	next := netip.MustParseAddr("10.0.0.0")
-	m := &Membership{known: new(memberTable), discoverCalls: usercode.Calls{Max: maxDiscoverCalls}}
+	m := newLookupOwner(t)
 	m.config.Discover = func(context.Context) (found []string, _ error) {
 		for range 2 * maxSeeds {
 			next = next.Next()

@@ -10,13 +10,32 @@ import (
 // This file decides when a new replica may stop looking for its cluster, and begin to own
 // partitions. Too early, and it counts apart from the others.
 
-// formTimeout is how long a replica with seeds looks for a cluster. After that it forms its own.
+// formTimeout is how long a replica with seeds looks for a cluster. After that it forms its own,
+// unless it still waits for a seed or a lookup.
 const formTimeout = 3 * time.Second
+
+// unansweredTimeout is how long a new replica waits for DNS or Config.Discover to answer. It allows
+// for an SRV record and its target to take 5 s each. It must exceed discoverTimeout, or one hung
+// call would make the replica count alone.
+//
+// A search checks this timeout, not Formed, so that an answer that has come in time is still used.
+const unansweredTimeout = 12 * time.Second
 
 // searchTimeout bounds how long a new replica waits for seeds that accept a connection but don't
 // answer. Each search can wait lag.MaxSilence for such seeds, and trying all seeds may take two
 // searches. The bound spares the replica the second wait.
 const searchTimeout = lag.MaxSilence + formTimeout
+
+// searchProgress says how far the searches have come with the seeds.
+type searchProgress uint32
+
+const (
+	tryingSeeds    searchProgress = iota // the first search is running, or some addresses are untried
+	awaitingLookup                       // all addresses were tried, but a lookup may still find more
+	triedAllSeeds                        // a join has succeeded or failed at every seed
+)
+
+func (m *Membership) setProgress(p searchProgress) { m.progress.Store(uint32(p)) }
 
 // Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
 // seeds, has met a member that started well before it, or has finished searching. Once true, the
@@ -53,15 +72,26 @@ func (m *Membership) isEstablished(member *Member) bool {
 // replica that has found nobody, or knows no seeds yet, waits for formTimeout, because the others
 // may start a moment later.
 func (m *Membership) hasSearchedEnough() bool {
-	// Load hasSearched before triedAllSeeds, because a search may finish in between. In the other
-	// order, both could read true while seeds are untried: triedAllSeeds from a search whose DNS
-	// lookup failed, and hasSearched from the next search, which tried only some seeds.
+	// Load hasSearched before the progress, because a search may finish in between. In the other
+	// order, both could indicate the end while seeds are untried: triedAllSeeds from a search whose
+	// DNS lookup failed, and hasSearched from the next search, which tried only some seeds.
 	hasSearched := m.hasSearched.Load()
-	awaitsSeeds := !m.triedAllSeeds.Load() && m.age() < searchTimeout
+	awaitsSeeds := m.hasSeedsLeft() && m.age() < searchTimeout
 	if awaitsSeeds || !m.isRosterCurrent() {
 		return false
 	}
 	return hasSearched && m.hasMetPeer.Load() || m.age() >= formTimeout || m.isLeaving()
+}
+
+// hasSeedsLeft reports whether a seed that hasn't been tried may still lead to the cluster.
+func (m *Membership) hasSeedsLeft() bool {
+	switch searchProgress(m.progress.Load()) {
+	case tryingSeeds:
+		return true
+	case awaitingLookup:
+		return !m.isLeaving() // the node's Close waits for Formed, and must not wait for DNS
+	}
+	return false
 }
 
 // isRosterCurrent reports whether the roster includes all members that gossip knows.

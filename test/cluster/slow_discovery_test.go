@@ -1,0 +1,284 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/dnstest"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+const servicePrefix = "_gossip._tcp."
+
+// The names that runWithDNS knows.
+const (
+	hostName          = "api.test."                  // leads to the first replica
+	silentHost        = "silent.test."               // gets no answer
+	silentService     = servicePrefix + silentHost   // gets no answer
+	halfSilentService = servicePrefix + "half.test." // has the targets hostName and silentHost
+)
+
+// runWithDNS runs a subtest on an empty network with a name server. Unlike sim.Run it isn't
+// parallel, because the process has only one resolver.
+func runWithDNS(t *testing.T, name string, f func(s *sim.Cluster, dns *dnstest.Server)) {
+	t.Run(name, func(t *testing.T) {
+		dnstest.Run(t, func(t *testing.T, dns *dnstest.Server) {
+			dns.SetHost(hostName, "10.0.0.1")
+			dns.SetService(halfSilentService, map[string]uint16{hostName: 7946, silentHost: 7946})
+			dns.SetDelay(silentHost, dnstest.Silent)
+			dns.SetDelay(silentService, dnstest.Silent)
+			f(sim.New(t), dns)
+		})
+	})
+}
+
+func withSeeds(seeds ...string) sim.Option { return func(c *cluster.Config) { c.Seeds = seeds } }
+
+// withDiscover replaces Seeds with a Discover that returns the seeds after a delay.
+func withDiscover(delay time.Duration, seeds ...string) sim.Option {
+	return func(c *cluster.Config) {
+		c.Seeds = nil
+		c.Discover = func(ctx context.Context) ([]string, error) {
+			select {
+			case <-time.After(delay):
+				return seeds, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	}
+}
+
+func withAdvertise(host string) sim.Option { return func(c *cluster.Config) { c.Advertise = host } }
+
+// startReadyWithin starts a replica, and waits until it is ready.
+func startReadyWithin(s *sim.Cluster, limit time.Duration, options ...sim.Option) *sim.Replica {
+	s.Helper()
+	ctx, cancel := context.WithTimeout(s.Context(), limit)
+	defer cancel()
+	r := s.Start(1, options...)[0]
+	if r.WaitReady(ctx) != nil {
+		s.Fatalf("%s isn't ready after %v", r.Name(), limit)
+	}
+	return r
+}
+
+// wantJoinWithin starts a replica, which must be in the cluster when it becomes ready.
+func wantJoinWithin(s *sim.Cluster, limit time.Duration, options ...sim.Option) {
+	s.Helper()
+	if r := startReadyWithin(s, limit, options...); !r.Sees(s.Replicas) {
+		s.Errorf("%s is ready with %d members, want %d", r.Name(), len(r.Status().Members), len(s.Replicas))
+	}
+}
+
+// publishReplicas returns a slow name that lists the running replicas and the next one. It also has
+// an SRV record. Each replica needs a name of its own, because package net would let the replicas of
+// one process share a running lookup.
+func publishReplicas(s *sim.Cluster, dns *dnstest.Server, delay time.Duration) (host string) {
+	host = fmt.Sprintf("api%d.test.", s.Started)
+	ips := []string{s.Host(s.Started + 1).Addr()}
+	for _, r := range s.Replicas {
+		ips = append(ips, r.Host.Addr())
+	}
+	dns.SetHost(host, ips...)
+	dns.SetDelay(host, delay)
+	dns.SetService(servicePrefix+host, map[string]uint16{host: 7946})
+	dns.SetDelay(servicePrefix+host, delay)
+	return host
+}
+
+// 100 customers have used up their month, and a deploy replaces three replicas one by one. Then each
+// customer asks each replica once.
+func TestDeployWithSlowDiscoveryResetsNoQuota(t *testing.T) {
+	sim.Long(t)
+	const customers = 100
+	quota := bucket.MustRule("api", "10/month calendar")
+	byName := func(host string) sim.Option { return withSeeds(host) }
+	byService := func(host string) sim.Option { return withSeeds(servicePrefix + host) }
+	byDiscover := func(delay time.Duration) func(string) sim.Option {
+		return func(host string) sim.Option { return withDiscover(delay, host) }
+	}
+	for name, tt := range map[string]struct {
+		dnsDelay time.Duration
+		source   func(host string) sim.Option
+		isLate   bool // the answer comes after a new replica has stopped waiting
+	}{
+		"a name in 5 s":                {5 * time.Second, byName, false},
+		"SRV in 5 s":                   {5 * time.Second, byService, false},
+		"a name in 20 s":               {20 * time.Second, byName, true},
+		"Discover in 3 s":              {0, byDiscover(3 * time.Second), false},
+		"Discover in 8 s":              {0, byDiscover(8 * time.Second), false},
+		"Discover and its name in 5 s": {5 * time.Second, byDiscover(5 * time.Second), false},
+		"Discover's name in 20 s":      {20 * time.Second, byDiscover(0), true},
+	} {
+		runWithDNS(t, name, func(s *sim.Cluster, dns *dnstest.Server) {
+			old := s.Start(3)
+			s.Settle()
+			for i := range customers {
+				s.Any().MustTake(quota, fmt.Sprint(i), 10)
+			}
+			for _, r := range old {
+				source := tt.source(publishReplicas(s, dns, tt.dnsDelay))
+				if tt.isLate {
+					startReadyWithin(s, 17*time.Second, source)
+				} else {
+					wantJoinWithin(s, 17*time.Second, source)
+				}
+				s.Leave(r)
+			}
+			if tt.isLate {
+				time.Sleep(10 * time.Second) // the last replica still counts alone
+			}
+			served := 0
+			for _, r := range s.Replicas {
+				for i := range customers {
+					if r.MustTake(quota, fmt.Sprint(i), 1).Allowed {
+						served++
+					}
+				}
+			}
+			if served != 0 {
+				s.Errorf("%d of %d requests were served, want 0", served, 3*customers)
+			}
+		})
+	}
+}
+
+// natNetwork has listeners that know only a private address, which no other host can reach.
+type natNetwork struct{ cluster.Network }
+
+func (n natNetwork) Open(bind string) (net.Listener, net.PacketConn, error) {
+	l, packets, err := n.Network.Open(bind)
+	return natListener{l}, packets, err
+}
+
+type natListener struct{ net.Listener }
+
+func (natListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 168, 0, 2), Port: 7946} }
+
+func TestSlowNameInAdvertise(t *testing.T) {
+	behindNAT := func(c *cluster.Config) { c.Network = natNetwork{c.Network} }
+	for _, seed := range []string{hostName, "10.0.0.1"} {
+		runWithDNS(t, "the seed "+seed, func(s *sim.Cluster, dns *dnstest.Server) {
+			s.Join()
+			dns.SetHost("public.test.", "10.0.0.2")
+			dns.SetDelay("public.test.", 5*time.Second)
+			dns.SetDelay(hostName, 5*time.Second)
+			wantJoinWithin(s, 10*time.Second, withSeeds(seed), withAdvertise("public.test."), behindNAT)
+		})
+	}
+}
+
+// The seed's rejection must also hold while the next lookup is running.
+func TestWrongSecretWithSlowDiscovery(t *testing.T) {
+	for name, source := range map[string]sim.Option{
+		"a name":                withSeeds(hostName),
+		"a name and its own IP": withSeeds(hostName, "10.0.0.2"),
+		"Discover":              withDiscover(5*time.Second, "10.0.0.1"),
+	} {
+		runWithDNS(t, name, func(s *sim.Cluster, dns *dnstest.Server) {
+			s.Join()
+			dns.SetDelay(hostName, 5*time.Second)
+			r := s.Start(1, source, secret(ours))[0]
+			ctx, cancel := context.WithTimeout(s.Context(), 40*time.Second)
+			defer cancel()
+			if r.WaitReady(ctx) == nil {
+				s.Error("the replica with the wrong secret is ready")
+			}
+			wantLogged(s, r, "another Secret or Cluster")
+		})
+	}
+}
+
+func TestSilentNameHoldsUpNoOtherSeed(t *testing.T) {
+	for name, tt := range map[string]struct {
+		options []sim.Option
+		limit   time.Duration
+	}{
+		"beside an IP":           {[]sim.Option{withSeeds(silentHost, "10.0.0.1")}, 3 * time.Second},
+		"beside a name":          {[]sim.Option{withSeeds(silentHost, silentService, hostName)}, 3 * time.Second},
+		"among SRV targets":      {[]sim.Option{withSeeds(halfSilentService)}, 3 * time.Second},
+		"among Discover's seeds": {[]sim.Option{withDiscover(0, silentHost, "10.0.0.1")}, 3 * time.Second},
+		"also in Advertise":      {[]sim.Option{withSeeds(silentHost, "10.0.0.1"), withAdvertise(silentHost)}, 5 * time.Second},
+	} {
+		runWithDNS(t, name, func(s *sim.Cluster, _ *dnstest.Server) {
+			s.Join()
+			wantJoinWithin(s, tt.limit, tt.options...)
+		})
+	}
+}
+
+func TestDiscoverHangsOnce(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		var hasHung atomic.Bool
+		h := newHang(s)
+		wantJoinWithin(s, 14*time.Second, withSeeds(), func(c *cluster.Config) {
+			c.Discover = func(context.Context) ([]string, error) {
+				if !hasHung.Swap(true) {
+					h.wait()
+				}
+				return []string{"10.0.0.1"}, nil
+			}
+		})
+	})
+}
+
+func TestCloseWaitsForNoLookup(t *testing.T) {
+	for name, source := range map[string]sim.Option{
+		"a name":    withSeeds(silentHost),
+		"SRV":       withSeeds(silentService),
+		"Discover":  withDiscover(dnstest.Silent),
+		"Advertise": withAdvertise(silentHost),
+	} {
+		for _, age := range []time.Duration{100 * time.Millisecond, 5 * time.Second, 20 * time.Second} {
+			runWithDNS(t, fmt.Sprint(name, " after ", age), func(s *sim.Cluster, _ *dnstest.Server) {
+				r := s.Start(1, source)[0]
+				time.Sleep(age)
+				began := time.Now()
+				s.Leave(r)
+				if took := time.Since(began); took > 2*time.Second {
+					s.Errorf("Close took %v, want at most 2s", took)
+				}
+			})
+		}
+	}
+}
+
+// A replica that finds no cluster waits only for answers that may still come. Its warning tells
+// silent DNS from a wrong seed, also after a lookup has timed out.
+func TestSilentLookupIsNotAWrongSeed(t *testing.T) {
+	const silent, wrong = `DNS or Discover doesn't answer[^"]*\(`, `a seed has no address[^"]*`
+	for name, tt := range map[string]struct {
+		source      sim.Option
+		from, until time.Duration // when the replica becomes ready
+		reason      string
+	}{
+		"a wrong name":           {withSeeds("typo.test."), 3 * time.Second, 4 * time.Second, wrong + "typo.test"},
+		"a slow and wrong name":  {withSeeds("slow.test."), 5 * time.Second, 6 * time.Second, wrong + "slow.test"},
+		"a silent name":          {withSeeds(silentHost), 12 * time.Second, 17 * time.Second, silent + silentHost},
+		"silent SRV":             {withSeeds(silentService), 12 * time.Second, 17 * time.Second, silent + silentService},
+		"silent, and a stale IP": {withSeeds(silentHost, "10.0.0.1:7947"), 12 * time.Second, 17 * time.Second, silent + silentHost},
+		"Discover always hangs":  {withDiscover(dnstest.Silent), 12 * time.Second, 17 * time.Second, silent + "Discover"},
+	} {
+		runWithDNS(t, name, func(s *sim.Cluster, dns *dnstest.Server) {
+			dns.SetDelay("slow.test.", 5*time.Second)
+			began := time.Now()
+			r := startReadyWithin(s, tt.until, tt.source)
+			if took := time.Since(began); took < tt.from {
+				s.Errorf("ready after %v, want at least %v", took, tt.from)
+			}
+			time.Sleep(90 * time.Second)
+			wantLogged(s, r, `WARN msg="found no other replica.* error="`+tt.reason)
+			if n := strings.Count(r.Log.String(), "found no other replica"); n != 1 {
+				s.Errorf("%d warnings, want 1", n)
+			}
+		})
+	}
+}
