@@ -172,7 +172,7 @@ func TestNoticeIgnoresSharedBuckets(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, plan := startSmall(s), bucket.MustRule("api", "5000/minute; quota = 1000/month calendar")
 		// The flood leaves room for neither new keys nor the per-minute bucket of acme.
-		quota := onlyQuota(r.Node, plan, "acme")
+		quota := bucket.MustRule("api", "quota = 1000/month calendar")
 		r.MustTake(quota, "acme", 900)
 		for i := range 25_000 {
 			r.MustTake(quota, fmt.Sprint("invented ", i), 900)
@@ -184,12 +184,12 @@ func TestNoticeIgnoresSharedBuckets(t *testing.T) {
 			s.Fatalf("Usage(acme) = %+v, %v; want Shared", usage, err)
 		}
 		isDue := noticeCheck(s.Context(), r.Node, plan)
-		if !isDue("acme") {
-			s.Error("isDue(customer at 90 %) = false, want true")
+		if due, err := isDue("acme"); !due || err != nil {
+			s.Errorf("isDue(customer at 90 %%) = %t, %v; want true, nil", due, err)
 		}
 		for i := range 100 {
-			if isDue(fmt.Sprint("idle ", i)) {
-				s.Fatal("isDue(customer without usage) = true, want false")
+			if due, err := isDue(fmt.Sprint("idle ", i)); due || err != nil {
+				s.Fatalf("isDue(customer without usage) = %t, %v; want false, nil", due, err)
 			}
 		}
 	})

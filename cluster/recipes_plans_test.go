@@ -1,0 +1,166 @@
+package cluster_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// The notice and the import either do the right thing, or return an error and change nothing.
+func TestQuotaRecipesFitAnyPlan(t *testing.T) {
+	const monthly = "quota = %d/month calendar"
+	plans := map[string]quotaPlan{
+		"alone":        {"Q", monthly, 1000},
+		"first":        {"Q; 10/minute", monthly, 1000},
+		"second":       {"10/minute; Q", monthly, 1000},
+		"third":        {"5/second; daily = 100/day calendar; Q; penalty 5/hour", monthly, 1000},
+		"unnamed":      {"10/minute; Q", "%d/month calendar", 1000},
+		"zero":         {"10/minute; Q", monthly, 0},
+		"with a burst": {"10/minute; Q", "quota = 500/month burst %d", 1000},
+	}
+	changes := map[string]quotaChange{
+		"no change":    {},
+		"an exception": {exception: 50_000},
+		"an override":  {override: 2000},
+		"both":         {exception: 50_000, override: 2000},
+	}
+	recipes := map[string]func(*quotaStory){"notice": (*quotaStory).checkNotice, "import": (*quotaStory).checkImport}
+	for planName, plan := range plans {
+		for changeName, change := range changes {
+			for recipe, check := range recipes {
+				t.Run(planName+"/"+changeName+"/"+recipe, func(t *testing.T) {
+					sim.Run(t, func(s *sim.Cluster) { check(newQuotaStory(s, plan, change)) })
+				})
+			}
+		}
+	}
+}
+
+type quotaPlan struct {
+	text     string // Q stands for the quota
+	format   string // the quota's text, with a verb for its capacity
+	capacity int64
+}
+
+// quotaChange holds the capacities in acme's exception and in an override of the plan, or 0 for none.
+type quotaChange struct{ exception, override int64 }
+
+// quotaStory is the customer acme on a standalone replica.
+type quotaStory struct {
+	*sim.Cluster
+	node     *cluster.Node
+	plan     *bucket.Rule
+	quota    *bucket.Rule // the plan without its other limits
+	index    int          // the quota's position in the plan
+	capacity int64        // the capacity that is in force for acme
+
+	noticeErr, importErr string // parts of the expected errors, or "" for none
+}
+
+func newQuotaStory(c *sim.Cluster, plan quotaPlan, change quotaChange) *quotaStory {
+	quota := fmt.Sprintf(plan.format, plan.capacity)
+	before, after, _ := strings.Cut(plan.text, "Q")
+	s := &quotaStory{
+		Cluster: c, node: c.StartAlone().Node, index: strings.Count(before, ";"), capacity: plan.capacity,
+		plan: bucket.MustRule("api@plan", before+quota+after), quota: bucket.MustRule("api@plan", quota),
+	}
+	if change.override > 0 {
+		s.capacity = change.override
+		s.must(operator.Change(s.node, s.plan, fmt.Sprintf(plan.format, change.override)))
+	}
+	if change.exception > 0 {
+		s.capacity = change.exception
+		raised, err := bucket.ParseChange(fmt.Sprintf(plan.format, change.exception))
+		s.must(err)
+		for _, rule := range []*bucket.Rule{s.plan, s.quota} {
+			exception.Attach(rule, []exception.Exception{{Key: "acme", Change: raised}})
+		}
+	}
+	switch {
+	case !strings.HasPrefix(quota, "quota ="):
+		s.noticeErr, s.importErr = "no limit named quota", "no limit named quota"
+	case change.exception > 0 && change.override > 0:
+		s.importErr = "end the override"
+	}
+	return s
+}
+
+// checkNotice expects one notice, at exactly 80 %, and none without usage.
+func (s *quotaStory) checkNotice() {
+	isDue := noticeCheck(s.Context(), s.node, s.plan)
+	threshold := s.capacity * 80 / 100
+	for _, used := range []int64{0, max(0, threshold-1), threshold, s.capacity} {
+		s.spendUpTo(used)
+		want := used > 0 && used == threshold && s.noticeErr == ""
+		if due, err := isDue("acme"); due != want || !errorMatches(err, s.noticeErr) {
+			s.Errorf("isDue(%d of %d used) = %t, %v; want %t, %q", used, s.capacity, due, err, want, s.noticeErr)
+		}
+	}
+}
+
+// checkImport starts with half of the quota used. It imports more, the same again, less, and too much.
+func (s *quotaStory) checkImport() {
+	want := s.capacity / 2
+	s.spendUpTo(want)
+	for _, used := range []int64{s.capacity * 6 / 10, s.capacity * 6 / 10, s.capacity / 10, s.capacity + 900} {
+		if s.importErr == "" {
+			want = min(used, s.capacity)
+		}
+		err := importUsage(s.Context(), s.node, s.plan, "acme", used)
+		if got := s.used(); got != want || !errorMatches(err, s.importErr) {
+			s.Errorf("importUsage(%d) = %v, and leaves %d used; want %q and %d", used, err, got, s.importErr, want)
+		}
+	}
+}
+
+func (s *quotaStory) spendUpTo(used int64) {
+	_, err := s.node.Adjust(s.Context(), s.quota, "acme", used-s.used())
+	s.must(err)
+}
+
+// used returns acme's usage of the quota, and checks that no other limit was charged.
+func (s *quotaStory) used() int64 {
+	usage, err := s.node.Usage(s.Context(), s.plan, "acme")
+	s.must(err)
+	for i, l := range usage.Limits {
+		if i != s.index && l.Used != 0 {
+			s.Errorf("%d tokens of %v are used, want 0", l.Used, l.Limit)
+		}
+	}
+	return usage.Limits[s.index].Used
+}
+
+func (s *quotaStory) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// errorMatches reports whether err contains the text. An empty text matches only nil.
+func errorMatches(err error, text string) bool {
+	if text == "" {
+		return err == nil
+	}
+	return err != nil && strings.Contains(err.Error(), text)
+}
+
+// An import stops at a lowered quota, but must not erase what the customer has used beyond it.
+func TestImportUnderALoweredQuotaErasesNothing(t *testing.T) {
+	sim.Run(t, func(c *sim.Cluster) {
+		s := newQuotaStory(c, quotaPlan{"Q", "quota = %d/month calendar", 1000}, quotaChange{})
+		s.spendUpTo(900)
+		s.must(operator.Change(s.node, s.plan, "quota = 100/month calendar"))
+		s.must(importUsage(s.Context(), s.node, s.plan, "acme", 950))
+		s.must(operator.EndAll(s.node))
+		if got := s.used(); got != 900 {
+			s.Errorf("%d tokens are used after the override, want 900", got)
+		}
+	})
+}
