@@ -47,6 +47,16 @@ func TestKeyThatIsNoAddress(t *testing.T) {
 	s.want(s.ask("POST", "/peek", form("field:header X-Api-Key", "sk_123", "field:address", "203.0.113")), "is not an IP address")
 }
 
+// A route is found by its pattern and not by the path, so the form must say so.
+func TestRouteFieldAsksForThePattern(t *testing.T) {
+	s := serverOn(t, newServer(t).node, admin.Options{})
+	mux := http.NewServeMux()
+	mux.Handle("GET /robots.txt", httpmw.New(s.node, httpmw.ClientIP()).Rule("pages", "1/hour", httpmw.PerRoute()).Wrap(http.NotFoundHandler()))
+	mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/robots.txt", nil))
+	s.want(s.ask("GET", "/", nil), "for pages; enter the pattern as registered")
+	s.want(s.ask("POST", "/peek", form("field:route", "GET /robots.txt", "field:address", "192.0.2.1")), "is used up")
+}
+
 // A rule for Envoy without a free value, such as edge/remote_address=50.0.0.5, has only the empty
 // key.
 func TestEmptyKey(t *testing.T) {
