@@ -190,7 +190,9 @@ func listen(register func(*grpc.Server), server []grpc.ServerOption, client ...g
 	if c, err = grpc.NewClient("passthrough:///memory", client...); err != nil {
 		return nil, nil, err
 	}
-	s := grpc.NewServer(server...)
+	// A canceled call returns to its client while the server still refunds it. Stop must wait for
+	// that, or the test would close the node and end with the handler running.
+	s := grpc.NewServer(append(server, grpc.WaitForHandlers(true))...)
 	register(s)
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
