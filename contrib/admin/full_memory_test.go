@@ -35,10 +35,7 @@ func TestKeyWithoutRoom(t *testing.T) {
 			s.take("ann")
 		}
 		s.want(s.ask("POST", "/peek", form("rule", "login", "key", "ann")), `"Exists":false`)
-		_, top, isListed := strings.Cut(s.ask("GET", "/top", nil).Body.String(), `"Key":"ann"`)
-		if entry, _, _ := strings.Cut(top, "}"); !isListed || strings.Contains(entry, "Usage") {
-			t.Errorf("GET /top has %q for the key, want an entry without usage", entry)
-		}
+		s.wantTopKeyWithoutUsage("ann")
 
 		s.want(s.ask("POST", "/reset", form("rule", "login", "key", "penalized")), "nothing has changed in the bucket that it shares")
 		if d := s.take("penalized"); d.Reason == bucket.ByPenalty {
@@ -52,17 +49,12 @@ func TestOwnQuotaBesideASharedBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t)
 		s.rules[0] = bucket.MustRule("api", "quota = 1000/month calendar")
-		flood := func() {
-			for i := range 20_000 {
-				s.take(fmt.Sprint("invented ", i))
-			}
-		}
 		for range 1000 {
 			s.take("ann")
 		}
-		flood()
+		s.flood()
 		s.rules[0] = bucket.MustRule("api", "10/minute; quota = 1000/month calendar")
-		flood() // the known keys take the rest of the memory
+		s.flood() // the known keys take the rest of the memory
 
 		ann := form("rule", "api", "key", "ann", "tokens", "300")
 		s.want(s.ask("POST", "/peek", ann), `"Shared":true`)
@@ -71,4 +63,40 @@ func TestOwnQuotaBesideASharedBucket(t *testing.T) {
 		s.want(s.ask("POST", "/give", ann), "used to 700.")
 		s.want(s.ask("POST", "/reset", ann), "from 700 used to 0.")
 	})
+}
+
+// A customer has a per-minute bucket, but the quota has found no room. The top keys must not show the
+// shared quota as the customer's usage.
+func TestSharedQuotaBesideAnOwnBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules[0] = bucket.MustRule("api", "5000/minute")
+		s.take("ann")
+		s.flood()
+		s.rules[0] = bucket.MustRule("api", "5000/minute; quota = 100000/month calendar")
+		s.flood() // the known keys take the rest of the memory
+		for range 1000 {
+			s.take("ann")
+		}
+
+		ann := form("rule", "api", "key", "ann")
+		s.want(s.ask("POST", "/peek", ann), `"Shared":true`)
+		s.want(s.ask("POST", "/peek", ann), `"Exists":true`)
+		s.wantTopKeyWithoutUsage("ann")
+	})
+}
+
+// flood sends a request for each of the same invented keys, which fill the memory.
+func (s *server) flood() {
+	for i := range 20_000 {
+		s.take(fmt.Sprint("invented ", i))
+	}
+}
+
+func (s *server) wantTopKeyWithoutUsage(key string) {
+	s.Helper()
+	_, top, isListed := strings.Cut(s.ask("GET", "/top", nil).Body.String(), `"Key":"`+key+`"`)
+	if entry, _, _ := strings.Cut(top, "}"); !isListed || strings.Contains(entry, "Usage") {
+		s.Errorf("GET /top has %q for %s, want an entry without usage", entry, key)
+	}
 }

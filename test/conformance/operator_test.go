@@ -245,3 +245,40 @@ func TestPenaltySurvivesTheKillSwitch(t *testing.T) {
 		t.Run(change, func(t *testing.T) { s.runAgainst(t, "httpmw") })
 	}
 }
+
+// A job that passed while its key was exempt stays free, although the exemption ends before the job.
+func TestExemptJobStaysFree(t *testing.T) {
+	for _, method := range chargeMethods() {
+		t.Run(method.name, func(t *testing.T) {
+			sim.Run(t, func(c *sim.Cluster) {
+				w := &world{T: c.T, node: c.StartAlone().Node}
+				w.load("rules: {site/user: 1000/month calendar}")
+				w.override(cluster.Override{Rule: "site/user", Key: "ann", Change: "mode off"})
+				hasRun := false
+				method.run(job{c.Context(), w.node, w.rule(charge{by: user}), "ann", func() {
+					hasRun = true
+					time.Sleep(2 * time.Minute)
+				}})
+				if !hasRun {
+					w.Error("the job is denied, want it to run")
+				}
+				w.expectUsed(user, "ann", 0)
+			})
+		})
+	}
+}
+
+// Shadow mode ignores the penalties of a rule, but none of its limits.
+func TestShadowModeWithAPenaltyCountsEveryLimit(t *testing.T) {
+	const rules = "rules: {site/user: 9/minute fixed; 7/hour fixed; 3/day calendar; penalty 5/hour fixed; mode shadow}"
+	scenario{rules: rules, run: func(w *world) {
+		w.expectNoSign(ann, 5)
+		usage, err := w.node.Usage(w.Context(), w.rule(charge{by: user}), "ann")
+		w.must(err)
+		for _, l := range usage.Limits {
+			if l.Used != 3 {
+				w.Errorf("%d tokens of %v are used, want the 3 that the last limit allows", l.Used, l.Limit)
+			}
+		}
+	}}.runAgainst(t, "httpmw")
+}
