@@ -118,7 +118,9 @@ func (r *release) pack(dir string) error {
 	)
 }
 
-// proxyFile returns the path of a module's file in the proxy.
+// proxyFile returns the path of a module's file in the proxy. The protocol escapes capital letters,
+// so that Acme becomes !acme.
 func (r *release) proxyFile(dir, name string) string {
-	return filepath.Join(r.tempDir, "proxy", rootModule, dir, "@v", name)
+	escaped, _ := module.EscapePath(path.Join(rootModule, dir)) // pack has rejected an invalid path
+	return filepath.Join(r.tempDir, "proxy", escaped, "@v", name)
 }

@@ -193,7 +193,7 @@ func TestGitHub(t *testing.T) {
 					transport := &outgoing.Transport{Limiter: r.Node, Base: p, Pause: outgoing.RetryAfter, Rule: bucket.MustRule("github", "5/second burst 1"), MaxWait: 5 * time.Minute}
 					for range 30 {
 						wg.Go(func() {
-							_, _, err := github.NewClient(&http.Client{Transport: transport}).Repositories.Get(s.Context(), "shoal-dev", "shoal")
+							_, _, err := github.NewClient(&http.Client{Transport: transport}).Repositories.Get(s.Context(), "owner", "repository")
 							_, primary := errors.AsType[*github.RateLimitError](err)
 							_, secondary := errors.AsType[*github.AbuseRateLimitError](err)
 							if primary || secondary {

@@ -26,6 +26,6 @@ func Script(t *testing.T, markdown string) string {
 	if isReleased := regexp.MustCompile(`(?m)^## \d`).Match(changelog); !isReleased {
 		return script.String()
 	}
-	const useClone = "for m in shoal shoal/contrib/ginmw; do go mod edit -replace github.com/shoal-dev/$m=../$m; done\n"
+	const useClone = "for m in '' /contrib/ginmw; do go mod edit -replace github.com/shoal-dev/shoal$m=../shoal$m; done\n"
 	return strings.Replace(script.String(), "go mod tidy", useClone+"go mod tidy", 1)
 }
