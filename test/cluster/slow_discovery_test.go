@@ -252,7 +252,7 @@ func TestCloseWaitsForNoLookup(t *testing.T) {
 }
 
 // A replica that finds no cluster waits only for answers that may still come. Its warning tells
-// silent DNS from a wrong seed, also after a lookup has timed out.
+// silent DNS from a wrong seed, also after a lookup has timed out or Close has canceled it.
 func TestSilentLookupIsNotAWrongSeed(t *testing.T) {
 	const silent, wrong = `DNS or Discover doesn't answer[^"]*\(`, `a seed has no address[^"]*`
 	for name, tt := range map[string]struct {
@@ -275,6 +275,7 @@ func TestSilentLookupIsNotAWrongSeed(t *testing.T) {
 				s.Errorf("ready after %v, want at least %v", took, tt.from)
 			}
 			time.Sleep(90 * time.Second)
+			s.Leave(r)
 			wantLogged(s, r, `WARN msg="found no other replica.* error="`+tt.reason)
 			if n := strings.Count(r.Log.String(), "found no other replica"); n != 1 {
 				s.Errorf("%d warnings, want 1", n)

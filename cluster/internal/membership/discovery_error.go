@@ -76,6 +76,9 @@ func (m *Membership) JoinError() error {
 // distinct reason is logged once, because the first may be transient: DNS often learns a name only
 // some seconds after the start.
 func (d *discovery) warnIfAlone(addresses []string) {
+	if d.m.ctx.Err() != nil {
+		return // Close has canceled the lookups and joins, so their errors say nothing about the seeds
+	}
 	err := d.m.JoinError()
 	knowsOthers := len(d.m.known.members()) > 1
 	if err == nil || knowsOthers || !d.m.Formed() {

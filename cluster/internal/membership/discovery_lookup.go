@@ -125,7 +125,7 @@ func (l *lookups[T]) forgetUnused() {
 
 // isUnanswered reports whether a lookup failed because it gave up waiting for an answer.
 func isUnanswered(err error, took time.Duration) bool {
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+	if errors.Is(err, context.DeadlineExceeded) {
 		return true
 	}
 	dnsErr, ok := errors.AsType[*net.DNSError](err)

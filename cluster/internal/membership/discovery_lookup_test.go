@@ -100,7 +100,6 @@ func TestIsUnanswered(t *testing.T) {
 		{&net.DNSError{Err: "Temporary failure in name resolution", IsTemporary: true}, slow, true},
 		{&net.DNSError{Err: "i/o timeout", IsTimeout: true, IsTemporary: true}, time.Second, true},
 		{fmt.Errorf("listing tasks: %w", context.DeadlineExceeded), slow, true},
-		{context.Canceled, quick, true}, // Close must not turn a silent name into a wrong one
 	} {
 		if got := isUnanswered(tt.err, tt.took); got != tt.want {
 			t.Errorf("isUnanswered(%v, %v) = %t, want %t", tt.err, tt.took, got, tt.want)
