@@ -20,6 +20,13 @@ import (
 // So discovery calls chooseAddress each time it resolves the seeds. The port number comes from
 // Config.Advertise, or else from the listener.
 
+// These addresses are reserved for documentation (RFC 5737, RFC 3849), so only a default route
+// leads to them.
+const (
+	distantIPv4 = "203.0.113.1:9"
+	distantIPv6 = "[2001:db8::1]:9"
+)
+
 // chooseAddress returns the address to advertise. It keeps the previous choice, last, as long as
 // possible. seeds are addresses of other replicas.
 func (m *Membership) chooseAddress(ctx context.Context, seeds []string, last netip.AddrPort) netip.AddrPort {
@@ -30,12 +37,7 @@ func (m *Membership) chooseAddress(ctx context.Context, seeds []string, last net
 	var candidates []netip.Addr
 	local := []netip.Addr{ip}
 	if ip.IsUnspecified() {
-		var err error
-		local, err = hostIPs(m.interfaceAddrs)
-		if err != nil && last.IsValid() {
-			return last // the error may be temporary, such as a lack of file descriptors
-		}
-		candidates = sourceIPs(seeds)
+		candidates, local = m.sourceIPs(seeds), m.hostIPs(last.Addr())
 	}
 	if host != "" {
 		named, err := m.dns.resolveIPs(ctx, host)
@@ -72,30 +74,51 @@ func chooseIP(candidates []netip.Addr, last netip.Addr, local []netip.Addr) neti
 	return slices.Concat(candidates, private, local, []netip.Addr{netip.MustParseAddr("127.0.0.1")})[0]
 }
 
-// sourceIPs returns the source addresses that the kernel would use to reach the seeds on other
-// hosts. It sends no packet.
-func sourceIPs(seeds []string) (ips []netip.Addr) {
-	for _, seed := range seeds {
-		conn, err := net.Dial("udp", seed)
-		if err != nil {
-			continue
+// hostIPs returns the global unicast addresses of this host, including private ones. If it can't
+// list the interfaces, it returns the last choice, or else the source addresses of the default
+// routes. It sends no packet.
+//
+// Listing fails for a while if the process has no free file descriptor, and for good if a sandbox
+// forbids netlink sockets, as systemd's RestrictAddressFamilies can.
+func (m *Membership) hostIPs(last netip.Addr) []netip.Addr {
+	if addresses, err := m.interfaceAddrs(); err == nil {
+		return globalUnicastIPs(addresses)
+	}
+	if last.IsGlobalUnicast() {
+		return []netip.Addr{last}
+	}
+	// Don't start with loopback and leave the correction to the seeds. There may be none, and the
+	// metrics keep the first choice as a label.
+	return m.sourceIPs([]string{distantIPv4, distantIPv6})
+}
+
+// globalUnicastIPs returns the global unicast IPs among the addresses of interfaces.
+func globalUnicastIPs(addresses []net.Addr) (ips []netip.Addr) {
+	for _, a := range addresses {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
+			ips = append(ips, prefix.Addr().Unmap())
 		}
-		ip := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
-		_ = conn.Close()
-		if ip.IsGlobalUnicast() {
+	}
+	return ips
+}
+
+// sourceIPs returns the global unicast addresses from which this host would reach the destinations.
+func (m *Membership) sourceIPs(destinations []string) (ips []netip.Addr) {
+	for _, destination := range destinations {
+		if ip, err := m.sourceIP(destination); err == nil && ip.IsGlobalUnicast() {
 			ips = append(ips, ip)
 		}
 	}
 	return ips
 }
 
-// hostIPs returns the global unicast addresses of this host's interfaces, including private ones.
-func hostIPs(list func() ([]net.Addr, error)) (ips []netip.Addr, err error) {
-	addresses, err := list()
-	for _, a := range addresses {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
-			ips = append(ips, prefix.Addr().Unmap())
-		}
+// kernelSourceIP returns the source address that the kernel would use to reach an IP:port address.
+// Connecting a UDP socket only looks up the route, and sends no packet.
+func kernelSourceIP(destination string) (netip.Addr, error) {
+	conn, err := net.Dial("udp", destination)
+	if err != nil {
+		return netip.Addr{}, err
 	}
-	return ips, err
+	defer conn.Close()
+	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), nil
 }

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"net"
 	"net/netip"
 	"syscall"
@@ -92,22 +93,109 @@ func TestNameOfLoopbackIsNotAdvertised(t *testing.T) {
 	})
 }
 
-// A process without a free file descriptor can't list its interfaces.
-func TestFailedLookKeepsTheAddress(t *testing.T) {
-	simulate(t, func(t *testing.T, network *simnet.Net) {
-		c := at(network, "10.0.0.2", "a")
-		c.Network = unspecifiedNetwork{c.Network}
-		m, err := Open(c)
-		if err != nil {
-			t.Fatal(err)
+// fakeHost stands in for the interfaces and routes of a machine.
+type fakeHost struct {
+	interfaces []string // nil makes listing fail
+	routes     []route  // the first match wins
+}
+
+type route struct{ prefix, source string }
+
+func (h fakeHost) interfaceAddrs() (addresses []net.Addr, err error) {
+	if h.interfaces == nil {
+		return nil, syscall.EAFNOSUPPORT
+	}
+	for _, ip := range h.interfaces {
+		addresses = append(addresses, &net.IPNet{IP: net.ParseIP(ip), Mask: net.CIDRMask(120, 128)})
+	}
+	return addresses, nil
+}
+
+func (h fakeHost) sourceIP(destination string) (netip.Addr, error) {
+	for _, r := range h.routes {
+		if netip.MustParsePrefix(r.prefix).Contains(netip.MustParseAddrPort(destination).Addr()) {
+			return netip.ParseAddr(r.source)
 		}
-		t.Cleanup(m.Close)
-		m.interfaceAddrs = func() ([]net.Addr, error) { return nil, syscall.EMFILE }
-		last := netip.MustParseAddrPort("10.0.0.2:7946")
-		if got := m.chooseAddress(t.Context(), nil, last); got != last {
-			t.Errorf("chooseAddress() = %v, want the last choice %v", got, last)
-		}
-	})
+	}
+	return netip.Addr{}, syscall.ENETUNREACH
+}
+
+// The first choice of each story is that of Open, which doesn't wait for the names of seeds. The
+// others are those of searches.
+func TestChooseAddress(t *testing.T) {
+	const own, own6, public, loopback = "10.0.0.2", "fd00::2", "198.51.100.2", "127.0.0.1"
+	var (
+		offline     = fakeHost{} // or out of file descriptors
+		ipv4        = fakeHost{routes: []route{{"0.0.0.0/0", own}}}
+		ipv6        = fakeHost{routes: []route{{"::/0", own6}}}
+		dualStack   = fakeHost{routes: []route{{"::/0", own6}, {"0.0.0.0/0", own}}}
+		linkLocal   = fakeHost{routes: []route{{"::/0", "fe80::2"}}}
+		noDefault   = fakeHost{routes: []route{{"10.0.0.0/8", own}}}
+		twoNetworks = fakeHost{routes: []route{{"10.0.0.0/8", own}, {"0.0.0.0/0", public}}}
+		renumbered  = fakeHost{routes: []route{{"0.0.0.0/0", "10.0.0.7"}}}
+
+		listed         = fakeHost{interfaces: []string{loopback, public, own}, routes: twoNetworks.routes}
+		listedLoopback = fakeHost{interfaces: []string{loopback}, routes: ipv4.routes}
+
+		seeds     = []string{"10.0.0.1:7946"}
+		ipv6First = []string{"[fd00::1]:7946", "10.0.0.1:7946"}
+	)
+	type choice struct {
+		host  fakeHost
+		seeds []string
+		want  string
+	}
+	for _, tt := range []struct {
+		name, advertise string
+		choices         []choice
+	}{
+		{"seeds by name", "", []choice{{ipv4, nil, own}, {ipv4, seeds, own}}},
+		{"seeds by IP", "", []choice{{twoNetworks, seeds, own}}},
+		{"no seeds", "", []choice{{ipv4, nil, own}, {ipv4, nil, own}}},
+		{"only IPv6", "", []choice{{ipv6, nil, own6}}},
+		{"A and AAAA records", "", []choice{{dualStack, nil, own}, {dualStack, ipv6First, own}}},
+		{"a name in Advertise", "one.test.:7946", []choice{{ipv4, nil, own}, {ipv4, seeds, "10.0.0.9"}}},
+		{"a wrong name in Advertise", "unknown.test.:7946", []choice{{ipv4, nil, own}, {ipv4, seeds, own}}},
+		{"an IP in Advertise", public + ":7946", []choice{{ipv4, nil, public}, {ipv4, seeds, public}}},
+		{"a late network", "", []choice{{offline, seeds, loopback}, {ipv4, seeds, own}}},
+		{"a late network without seeds", "", []choice{{linkLocal, nil, loopback}, {ipv4, nil, own}}},
+		{"no default route", "", []choice{{noDefault, nil, loopback}, {noDefault, seeds, own}}},
+		{"DNS fails later", "", []choice{{twoNetworks, nil, public}, {twoNetworks, seeds, own}, {twoNetworks, nil, own}}},
+		{"the link goes down", "", []choice{{ipv4, seeds, own}, {offline, seeds, own}}},
+		{"renumbering", "", []choice{{ipv4, seeds, own}, {renumbered, seeds, "10.0.0.7"}}},
+		{"listing works until descriptors run out", "", []choice{{listed, nil, own}, {offline, seeds, own}}},
+		{"listing finds only loopback", "", []choice{{listedLoopback, nil, loopback}}},
+	} {
+		simulateNames(t, func(t *testing.T, network *simnet.Net) {
+			m := newUnspecifiedReplica(t, network)
+			m.config.Advertise = tt.advertise
+			wait, cancel := context.WithCancel(t.Context())
+			cancel()
+			var got netip.AddrPort
+			for i, c := range tt.choices {
+				m.interfaceAddrs, m.sourceIP = c.host.interfaceAddrs, c.host.sourceIP
+				got = m.chooseAddress(wait, c.seeds, got)
+				if want := net.JoinHostPort(c.want, "7946"); got.String() != want {
+					t.Errorf("%s, choice %d: chooseAddress(%q) = %v, want %s", tt.name, i+1, c.seeds, got, want)
+				}
+				wait = t.Context()
+			}
+		})
+	}
+}
+
+// newUnspecifiedReplica returns a Membership that is bound to 0.0.0.0, and has chosen no address.
+func newUnspecifiedReplica(t *testing.T, network *simnet.Net) *Membership {
+	c := at(network, "10.0.0.2", "a")
+	c.Network = unspecifiedNetwork{c.Network}
+	p, err := port.Open(c.Config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = p.Shutdown() })
+	m := newLookupOwner(t)
+	m.port = p
+	return m
 }
 
 // unspecifiedNetwork has listeners that don't name their address, like those of the operating
