@@ -230,6 +230,100 @@ func TestDiscoverHangsOnce(t *testing.T) {
 	})
 }
 
+// DNS fails at first, and then takes 5 s. The slow lookup may start at any time before the new
+// replica would count alone.
+func TestSlowLookupAfterFailedOnes(t *testing.T) {
+	const service = servicePrefix + hostName
+	for name, tt := range map[string]struct {
+		source  sim.Option
+		failing string
+	}{
+		"a name":                {withSeeds(hostName), hostName},
+		"a name and its own IP": {withSeeds(hostName, "10.0.0.2"), hostName},
+		"SRV":                   {withSeeds(service), service},
+		"an SRV target":         {withSeeds(service), hostName},
+		"Discover's name":       {withDiscover(0, hostName), hostName},
+	} {
+		for _, outage := range []time.Duration{100 * time.Millisecond, 1500 * time.Millisecond} {
+			runWithDNS(t, fmt.Sprint(name, " fails for ", outage), func(s *sim.Cluster, dns *dnstest.Server) {
+				s.Join()
+				dns.SetService(service, map[string]uint16{hostName: 7946})
+				dns.SetFailing(tt.failing, true)
+				time.AfterFunc(outage, func() {
+					dns.SetDelay(tt.failing, 5*time.Second)
+					dns.SetFailing(tt.failing, false)
+				})
+				wantJoinWithin(s, 14*time.Second, tt.source)
+			})
+		}
+	}
+}
+
+// Discover finds nothing at first, then hangs once, and then works. The new replica replaces one that
+// can't find it.
+func TestDiscoverHangsAfterFindingNothing(t *testing.T) {
+	quota := bucket.MustRule("api", "10/month calendar")
+	for name, tt := range map[string]struct {
+		emptyCalls int32
+		err        error
+		hang       time.Duration
+	}{
+		"an error":         {1, errGone, time.Hour},
+		"an empty list":    {1, nil, time.Hour},
+		"four errors":      {4, errGone, 5 * time.Second}, // they take 2.4 s, so a full timeout would outlast the wait
+		"four empty lists": {4, nil, 5 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+				old := s.Replicas[0]
+				old.MustTake(quota, "alice", 10)
+				var calls atomic.Int32
+				discover := func(ctx context.Context) ([]string, error) {
+					switch call := calls.Add(1); {
+					case call <= tt.emptyCalls:
+						return nil, tt.err
+					case call == tt.emptyCalls+1:
+						ctx, cancel := context.WithTimeout(ctx, tt.hang)
+						defer cancel()
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return []string{"10.0.0.1"}, nil
+				}
+				r := startReadyWithin(s, 17*time.Second, withSeeds(), func(c *cluster.Config) { c.Discover = discover })
+				s.Leave(old)
+				if r.MustTake(quota, "alice", 1).Allowed {
+					s.Error("the deploy has reset the quota")
+				}
+			})
+		})
+	}
+}
+
+// A replica that finds no cluster waits about 12 s for a repeated lookup, but not for a repeated join.
+func TestWaitAfterFailedLookupIsBounded(t *testing.T) {
+	const typo, deadHost = "typo.test.", "10.0.0.99"
+	for name, tt := range map[string]struct {
+		seeds       []string
+		laterDelay  time.Duration // of the lookups after the first
+		from, until time.Duration // when the replica becomes ready
+	}{
+		"DNS falls silent":                  {[]string{typo}, dnstest.Silent, 12 * time.Second, 17 * time.Second},
+		"DNS falls silent, and a dead host": {[]string{typo, deadHost}, dnstest.Silent, 12 * time.Second, 18 * time.Second},
+		"a wrong name":                      {[]string{typo}, 0, 3 * time.Second, 3200 * time.Millisecond},
+		"a wrong name and a dead host":      {[]string{typo, deadHost}, 0, 3 * time.Second, 3200 * time.Millisecond},
+	} {
+		runWithDNS(t, name, func(s *sim.Cluster, dns *dnstest.Server) {
+			time.AfterFunc(100*time.Millisecond, func() { dns.SetDelay(typo, tt.laterDelay) })
+			began := time.Now()
+			startReadyWithin(s, tt.until, withSeeds(tt.seeds...))
+			if took := time.Since(began); took < tt.from {
+				s.Errorf("ready after %v, want at least %v", took, tt.from)
+			}
+		})
+	}
+}
+
 func TestCloseWaitsForNoLookup(t *testing.T) {
 	for name, source := range map[string]sim.Option{
 		"a name":    withSeeds(silentHost),

@@ -95,8 +95,11 @@ func jitter(d time.Duration) time.Duration { return d*4/5 + rand.N(d*2/5) }
 // search joins missing replicas. It returns true if it found nothing wrong, so that the next search
 // can wait longer.
 func (d *discovery) search() (complete bool) {
+	// A's lookups fail for 2 s, and the next one is slow. formTimeout passes while this search waits
+	// for it. If the progress of the previous search still held, A would count alone.
+	d.m.replaceProgress(triedAllSeeds, awaitingLookup)
 	seeds, seedsErr := d.m.findSeeds(d.m.ctx)
-	awaitsLookup := errors.Is(seedsErr, errUnanswered) && d.m.age() < unansweredTimeout
+	awaitsLookup := mayFindMore(seedsErr) && d.m.age() < unansweredTimeout
 	if address := d.m.chooseAddress(d.m.ctx, seeds, d.m.Self().address()); address != d.m.Self().address() {
 		d.m.changeAddress(address.String())
 	}
@@ -110,6 +113,9 @@ func (d *discovery) search() (complete bool) {
 	d.m.closedPorts.prune(missing, lost)
 	disagreeing := d.disagreeingAddresses()
 	chosen, leavesOut := d.addUntriedSeeds(chooseJoinTargets(missing, lost), missing)
+	if !awaitsLookup {
+		d.m.replaceProgress(awaitingLookup, triedAllSeeds) // retrying a dead seed must not delay the start
+	}
 	joinErrs := d.join(append(chosen, disagreeing...))
 	joinErrs = append(joinErrs, d.join(d.m.seeds.possibleRejecters())...)
 	switch {
@@ -168,7 +174,7 @@ func (d *discovery) addUntriedSeeds(chosen, seeds []string) (_ []string, leavesO
 }
 
 // findSeeds returns the addresses of replicas that may be running, from Config.Discover and
-// Config.Seeds. An error that wraps errUnanswered means that a later search may find more.
+// Config.Seeds. After an error a later search may find more; see mayFindMore.
 func (m *Membership) findSeeds(ctx context.Context) (addresses []string, err error) {
 	var discovered []string
 	if m.config.Discover != nil {

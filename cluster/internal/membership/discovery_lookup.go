@@ -25,6 +25,13 @@ const lookupWaitTimeout = 2 * time.Second
 // has timed out. In both cases the name may be correct.
 var errUnanswered = errors.New("no answer")
 
+// errRetrying means that the latest lookup of a name found no address, and the next one is still
+// running. It differs from errUnanswered so that the log doesn't blame slow DNS for a wrong name.
+var errRetrying = errors.New("trying again")
+
+// mayFindMore reports whether an error of lookups means that an answer may still come.
+func mayFindMore(err error) bool { return errors.Is(err, errUnanswered) || errors.Is(err, errRetrying) }
+
 // lookups runs at most one lookup at a time for each name, and keeps the latest result. It is safe
 // for concurrent use.
 type lookups[T any] struct {
@@ -68,6 +75,10 @@ func (l *lookups[T]) latest(wait context.Context, name string) ([]T, error) {
 	defer l.mu.Unlock()
 	if e.state == lookupFinished {
 		e.state = lookupIdle
+	}
+	foundNothing := len(e.found) == 0 && !errors.Is(e.err, errUnanswered)
+	if e.state == lookupRunning && foundNothing {
+		return nil, errors.Join(e.err, fmt.Errorf("%s: %w", name, errRetrying))
 	}
 	return slices.Clone(e.found), e.err
 }

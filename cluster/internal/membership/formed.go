@@ -37,6 +37,11 @@ const (
 
 func (m *Membership) setProgress(p searchProgress) { m.progress.Store(uint32(p)) }
 
+// replaceProgress sets the progress to next only if it is old.
+func (m *Membership) replaceProgress(old, next searchProgress) {
+	m.progress.CompareAndSwap(uint32(old), uint32(next))
+}
+
 // Formed reports whether the local replica knows enough of the cluster to own partitions: it has no
 // seeds, has met a member that started well before it, or has finished searching. Once true, the
 // result stays true. The transition doesn't trigger the callback passed to Start.

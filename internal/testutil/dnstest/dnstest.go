@@ -34,6 +34,7 @@ type Server struct {
 	mu      sync.Mutex
 	records map[string]recordsByType
 	delays  map[string]time.Duration
+	failing map[string]bool
 	lookups map[string]int
 }
 
@@ -51,7 +52,7 @@ func Run(t *testing.T, f func(*testing.T, *Server)) {
 }
 
 func install(t *testing.T) *Server {
-	s := &Server{t: t, records: map[string]recordsByType{}, delays: map[string]time.Duration{}, lookups: map[string]int{}}
+	s := &Server{t: t, records: map[string]recordsByType{}, delays: map[string]time.Duration{}, failing: map[string]bool{}, lookups: map[string]int{}}
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		client, server := net.Pipe()
 		go s.serve(server)
@@ -99,6 +100,13 @@ func (s *Server) SetDelay(name string, delay time.Duration) {
 	s.delays[name] = delay
 }
 
+// SetFailing sets whether later lookups of a name get the answer SERVFAIL.
+func (s *Server) SetFailing(name string, isFailing bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failing[name] = isFailing
+}
+
 // Lookups returns how many lookups of a name have started.
 func (s *Server) Lookups(name string) int {
 	s.mu.Lock()
@@ -144,6 +152,9 @@ func (s *Server) answer(query dnsmessage.Message) (response dnsmessage.Message, 
 	for _, body := range s.records[name][question.Type] {
 		header := dnsmessage.ResourceHeader{Name: question.Name, Class: question.Class}
 		response.Answers = append(response.Answers, dnsmessage.Resource{Header: header, Body: body})
+	}
+	if s.failing[name] {
+		response.RCode, response.Answers = dnsmessage.RCodeServerFailure, nil
 	}
 	// The lookup of a host sends two queries, and resolv.conf says whether they overlap. So delay and
 	// count only one of them.
