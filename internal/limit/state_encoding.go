@@ -3,6 +3,7 @@ package limit
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/shoal-dev/shoal/internal/wire"
 )
@@ -57,6 +58,13 @@ func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 	return states, nil
 }
 
+// maxEncodingDelay is how long a sender may stall between reading its clock and encoding a state.
+//
+// A starved owner reads its clock, and stalls for 3 s before it copies a log. Meanwhile requests
+// charge that log. Times travel as offsets from the reading, so the standby finds those charges 3 s
+// in its future.
+const maxEncodingDelay = int64(time.Minute)
+
 // IsValidState reports whether the algorithm could have produced the state. Other states could make
 // the algorithm panic.
 func (p *Part) IsValidState(s State, now int64) bool {
@@ -67,6 +75,9 @@ func (p *Part) IsValidState(s State, now int64) bool {
 	if len(log) == 0 || !slices.IsSorted(log) {
 		return false
 	}
-	last := log[len(log)-1]
-	return last <= now+per && last+per == s.FullAt && log[0] >= last-2*per
+	first, last := log[0], log[len(log)-1]
+	maxAhead := max(per, maxEncodingDelay)
+	// AddLate can mix times that are ahead with times that are almost a period old.
+	maxSpan := maxAhead + per
+	return last <= now+maxAhead && first >= last-maxSpan && last+per == s.FullAt
 }

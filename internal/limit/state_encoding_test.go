@@ -1,6 +1,7 @@
 package limit
 
 import (
+	"math"
 	"runtime"
 	"testing"
 	"time"
@@ -39,6 +40,34 @@ func TestEncodedStates(t *testing.T) {
 				if _, err := rule.DecodeStates(bad, received); err == nil {
 					t.Errorf("kind %d: states that are %s are accepted", kind, name)
 				}
+			}
+		}
+	}
+}
+
+func TestIsValidStateOfLog(t *testing.T) {
+	const now = int64(24 * time.Hour)
+	for period, maxAhead := range map[time.Duration]time.Duration{time.Millisecond: time.Minute, time.Second: time.Minute, time.Hour: time.Hour} {
+		per, latest := int64(period), now+int64(maxAhead)
+		part := newPart(t, Spec{Kind: SlidingLog, Count: 10, Per: per})
+		logOf := func(times ...int64) State { return State{FullAt: times[len(times)-1] + per, Log: new(Log(times))} }
+		for name, tt := range map[string]struct {
+			state State
+			want  bool
+		}{
+			"ahead":                     {logOf(latest), true},
+			"ahead, with a late charge": {part.AddLate(logOf(latest), logOf(now-per+1), 1, at(now)), true},
+			"too far ahead":             {logOf(latest + 1), false},
+			"too long a span":           {logOf(now-per-1, latest), false},
+			"overflowing":               {logOf(math.MaxInt64), false},
+			"underflowing":              {logOf(math.MinInt64), false},
+			"unsorted":                  {logOf(now, now-1), false},
+			"empty":                     {State{FullAt: now + per, Log: &Log{}}, false},
+			"missing":                   {State{FullAt: now + per}, false},
+			"full at another time":      {State{FullAt: now + per + 1, Log: &Log{now}}, false},
+		} {
+			if got := part.IsValidState(tt.state, now); got != tt.want {
+				t.Errorf("period %v: IsValidState(%s) = %t, want %t", period, name, got, tt.want)
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package store_test
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -152,6 +153,37 @@ func TestLateCopies(t *testing.T) {
 		at, late := take(t, owner, rule, "alice", 1, hour), take(t, standby, rule, "alice", 1, hour)
 		if late.Allowed || late.RetryAfter < at.RetryAfter || late.RetryAfter > at.RetryAfter+time.Hour {
 			t.Errorf("%s: the owner says %+v, the copy %+v", name, at, late)
+		}
+	}
+}
+
+// A starved owner reads its clock, and stalls before it makes the copy. Meanwhile a request uses up
+// a bucket.
+func TestStalledCopiesAreReadable(t *testing.T) {
+	const now = hour
+	for name, spec := range specTable {
+		periods := []int64{second / 10, second, 10 * second, day}
+		if spec.Calendar {
+			periods = []int64{day}
+		}
+		for _, spec.Per = range periods {
+			for _, stall := range []int64{second / 5, 3 * second, 30 * second, minute} {
+				t.Run(fmt.Sprintf("%s of %v, stalled for %v", name, time.Duration(spec.Per), time.Duration(stall)), func(t *testing.T) {
+					owner, standby, rule := newStore(0), newStore(0), newRule(t, 0, spec)
+					take(t, owner, rule, "alice", 10, now)
+					owner.Changes(clock.Instant(now-stall), func(int, bool) bool { return true }, func(partition int, copy []byte) {
+						if err := standby.Replace(partition, copy, false, clock.Instant(now)); err != nil {
+							t.Errorf("Replace() = %v, want nil", err)
+						}
+					})
+					if n := left(t, standby, rule, "alice", now); n != 0 {
+						t.Errorf("the standby has %d tokens, want 0", n)
+					}
+					if n := left(t, standby, rule, "alice", now+stall+2*spec.Per); n != 10 {
+						t.Errorf("after the stall and two periods the standby has %d tokens, want 10", n)
+					}
+				})
+			}
 		}
 	}
 }
