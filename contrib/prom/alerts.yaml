@@ -46,7 +46,7 @@ groups:
           summary: "{{ $value }} replicas of {{ $labels.job }} have vanished within the last hour"
           description: They have crashed, are cut off, or were killed before Close returned. Their most recent charges, usually the last 0.1 s, may be lost.
       - alert: ShoalSplit
-        expr: count by (job) (count by (job, link) (count by (job, link, replica) (shoal_link_missing)) > 1)
+        expr: count by (job) (count by (job, link) (count by (job, link, instance, replica) (shoal_link_missing)) > 1)
         for: 2m
         labels: {severity: page}
         annotations:

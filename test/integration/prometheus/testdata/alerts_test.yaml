@@ -61,6 +61,27 @@ tests:
       - {series: 'shoal_link_missing{job="shoal", instance="2", replica="b", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
     promql_expr_test:
       - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSplit", severity="page"}', value: 1}]}
+  - name: a split without the label replica
+    interval: 30s
+    input_series:
+      - {series: 'shoal_link_missing{job="shoal", instance="1", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+      - {series: 'shoal_link_missing{job="shoal", instance="2", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSplit", severity="page"}', value: 1}]}
+  - name: a split with the same label replica everywhere
+    interval: 30s
+    input_series:
+      - {series: 'shoal_link_missing{job="shoal", instance="1", replica="a", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+      - {series: 'shoal_link_missing{job="shoal", instance="2", replica="a", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSplit", severity="page"}', value: 1}]}
+  - name: a split behind one scrape target
+    interval: 30s
+    input_series:
+      - {series: 'shoal_link_missing{job="shoal", instance="1", replica="a", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+      - {series: 'shoal_link_missing{job="shoal", instance="1", replica="b", link="10.0.0.1:7946 10.0.0.2:7946"}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="ShoalSplit", severity="page"}', value: 1}]}
   - name: a plan stays off
     interval: 30s
     input_series:
