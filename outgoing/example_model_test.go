@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -41,6 +42,7 @@ func backgroundTransport(node *cluster.Node, model string) *outgoing.Transport {
 	background := modelTransport(node, model)
 	background.Rule = background.Rule.LowPriority(20)
 	background.Concurrent = bucket.MustRule("background model calls", "5 concurrent")
+	background.MaxWait = time.Hour // short prompts overtake long ones
 	return background
 }
 

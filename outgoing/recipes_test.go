@@ -535,3 +535,27 @@ func TestBackgroundCallsLetUsersPass(t *testing.T) {
 		}
 	})
 }
+
+// Five workers send 600 prompts, and every tenth is long. The short ones overtake it for minutes.
+func TestLongBackgroundPromptsGetTheirTurn(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		short := post(backgroundTransport(node, "large"), 0, 2_000, working(time.Second))
+		long := post(backgroundTransport(node, "large"), 0, 32_000, working(time.Second))
+		var started atomic.Int32
+		var workers sync.WaitGroup
+		for range 5 {
+			workers.Go(func() {
+				for i := started.Add(1); i <= 600; i = started.Add(1) {
+					job := short
+					if i%10 == 0 {
+						job = long
+					}
+					if err := job(t.Context()); err != nil {
+						t.Errorf("job %d = %v, want nil", i, err)
+					}
+				}
+			})
+		}
+		workers.Wait()
+	})
+}
