@@ -4,6 +4,10 @@
 //
 //	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, "api-"+environment)
 //
+// If the service switches the schema or database of its connections, as with SET search_path or USE,
+// give Open a separate pool. Otherwise the snapshots are scattered over several tables, and a restart
+// of all replicas can reset quotas. SET LOCAL is harmless.
+//
 // No request waits for the database. While its counts change, a replica usually inserts one row and
 // deletes one every 3 s. Close the node before the database, because the node saves its last
 // changes when it closes.
