@@ -259,6 +259,58 @@ func TestSlowLookupAfterFailedOnes(t *testing.T) {
 	}
 }
 
+// A new replica has no network at first, so its first lookup gets an answer only after the outage.
+// The replica must not form a cluster of its own between that answer and the join that follows.
+func TestStartDuringNetworkOutage(t *testing.T) {
+	const peerIP, step = "10.0.0.1", 500 * time.Millisecond
+	for outage := step; outage < 10*time.Second; outage += step {
+		for name, options := range map[string][]sim.Option{
+			"a name":             {withSeeds(hostName)},
+			"an IP and a name":   {withSeeds(peerIP, hostName)},
+			"an IP and Discover": {withDiscover(outage, peerIP), withSeeds(peerIP)},
+		} {
+			runWithDNS(t, fmt.Sprint(name, " after ", outage), func(s *sim.Cluster, dns *dnstest.Server) {
+				peer, host := s.Join(), s.Host(2)
+				s.Net.SetDistance(peer.Host, host, 5*time.Millisecond) // a join must outlast one poll of WaitReady
+				s.Net.Cut(peer.Host, host)
+				dns.SetDelay(hostName, outage)
+				time.AfterFunc(outage, func() {
+					s.Net.HealAll()
+					dns.SetDelay(hostName, time.Millisecond)
+				})
+				wantJoinWithoutReset(s, outage+5*time.Second, options...)
+			})
+		}
+	}
+}
+
+// wantJoinWithoutReset uses up some quotas, and starts a replica. The replica must deny them as soon
+// as it is ready, and must never have owned a partition apart from the cluster.
+func wantJoinWithoutReset(s *sim.Cluster, limit time.Duration, options ...sim.Option) {
+	s.Helper()
+	const customers = 100
+	quota := bucket.MustRule("api", "10/month calendar")
+	for i := range customers {
+		s.Any().MustTake(quota, fmt.Sprint(i), 10)
+	}
+	newcomer := startReadyWithin(s, limit, options...)
+	served := 0
+	for i := range customers {
+		if newcomer.MustTake(quota, fmt.Sprint(i), 1).Allowed {
+			served++
+		}
+	}
+	if served != 0 {
+		s.Errorf("%d of %d requests were served, want 0", served, customers)
+	}
+	s.Settle()
+	for _, r := range s.Replicas {
+		if merged := r.Status().Ownership.Merged; merged != 0 {
+			s.Errorf("%s has merged %d partitions, want 0", r.Name(), merged)
+		}
+	}
+}
+
 // Discover finds nothing at first, then hangs once, and then works. The new replica replaces one that
 // can't find it.
 func TestDiscoverHangsAfterFindingNothing(t *testing.T) {
