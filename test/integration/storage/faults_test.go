@@ -71,9 +71,7 @@ func testReadOnlyConnection(t *testing.T, db *sql.DB) {
 func TestSavingResumesAfterAStandby(t *testing.T) {
 	primary, standby := newPostgres(t), newPostgres(t)
 	execute(t, connect(t, "pgx", standby.url("root")), sqlstorage.PostgreSQL.Schema())
-	standby.crash()
-	must(t, os.WriteFile(standby.dir+"/data/standby.signal", nil, 0o644))
-	standby.start()
+	standby.restartAsStandby()
 	for _, driver := range []string{"pgx", "postgres"} {
 		t.Run(driver, func(t *testing.T) {
 			name := postgres{dir: primary.dir + "/" + driver}

@@ -76,6 +76,13 @@ func (p *postgres) start() {
 // crash ends the server without a checkpoint.
 func (p *postgres) crash() { must(p.t, p.process.Stop(syscall.SIGQUIT)) }
 
+// restartAsStandby makes the server read-only.
+func (p *postgres) restartAsStandby() {
+	p.crash()
+	must(p.t, os.WriteFile(p.dir+"/data/standby.signal", nil, 0o644))
+	p.start()
+}
+
 func (p *postgres) url(user string) string {
 	return "postgres://" + user + "@/postgres?sslmode=disable&host=" + p.dir
 }

@@ -1,0 +1,47 @@
+package sqlstorage
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+)
+
+// connect returns a connection on which firstUse has succeeded. It calls firstUse again for each
+// connection that turns out to be closed.
+//
+// A restart or an idle timeout of the server closes all idle connections, and the pool notices that
+// only when each one is used. So connect tries all of them, and then a new one. A failure to open a
+// connection is final, because each further attempt could wait for a timeout.
+func (s *storage) connect(ctx context.Context, firstUse func(*sql.Conn) error) (*sql.Conn, error) {
+	for idle := s.db.Stats().Idle; ; idle-- {
+		conn, err := s.db.Conn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		err = firstUse(conn)
+		if err == nil {
+			return conn, nil
+		}
+		isClosed := conn.PingContext(ctx) != nil // not all drivers report that as driver.ErrBadConn
+		discard(conn)
+		if !isClosed || idle == 0 {
+			return nil, err
+		}
+	}
+}
+
+// ping returns an error if the database is unreachable. Unlike sql.DB.PingContext, it gets past
+// closed idle connections.
+func (s *storage) ping(ctx context.Context) error {
+	conn, err := s.connect(ctx, func(conn *sql.Conn) error { return conn.PingContext(ctx) })
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// discard closes a connection instead of returning it to the pool. After a failover the connection
+// may lead to a read-only standby, and the pool would reuse it forever.
+func discard(conn *sql.Conn) {
+	_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+}
