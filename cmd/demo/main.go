@@ -42,8 +42,9 @@
 //
 // SIGINT and SIGTERM shut the program down in this order: the replica reports that it is not ready,
 // but keeps serving for the duration of -linger; running requests finish; the partitions move to
-// other replicas. The exit code is 0, or 1 after an error such as a port in use, or 2 if the
-// command line is wrong. One line on standard error describes the error.
+// other replicas. Only a second SIGINT (Ctrl-C) skips these steps. The exit code is 0, or 1 after an
+// error such as a port in use, or 2 if the command line is wrong. One line on standard error
+// describes the error.
 package main
 
 import (
@@ -53,17 +54,15 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 	_ "time/tzdata" // for limits with a time zone, if the host has no time zone database
+
+	"github.com/shoal-dev/shoal/cmd/internal/shutdown"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
-	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
+	os.Exit(run(shutdown.OnSignal(), os.Args[1:], os.Stdout, os.Stderr))
 }
 
 // run runs a command until it finishes or ctx is done, and returns the exit code.
@@ -104,6 +103,7 @@ func start(ctx context.Context, args []string, stdout, stderr io.Writer) (servic
 		if err != nil {
 			return nil, err
 		}
+		shutdown.IgnoreBrokenPipe() // only here, because the other commands have no counts to hand over
 		return startReplica(ctx, c)
 	}
 	c, err := parseDemo(args, stdout, stderr)

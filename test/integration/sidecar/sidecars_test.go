@@ -5,8 +5,6 @@ package sidecar
 import (
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -27,8 +25,7 @@ type sidecar struct {
 func startSidecars(t *testing.T, n int, rules string) (sidecars []*sidecar) {
 	t.Helper()
 	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3*n)
-	shoal, rulesFile := filepath.Join(dir, "shoal"), write(t, dir, "rules.yaml", rules)
-	program.Must(t, exec.Command("go", "build", "-C", root+"/cmd/shoal", "-o", shoal))
+	shoal, rulesFile := program.BuildSidecar(t), write(t, dir, "rules.yaml", rules)
 	seeds := strings.Join(addresses[:n], ",")
 	for i := range n {
 		s := &sidecar{gossip: addresses[i], api: addresses[n+i], operations: addresses[2*n+i]}

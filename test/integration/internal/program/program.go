@@ -3,7 +3,9 @@ package program
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,10 +29,19 @@ func Root(t testing.TB) string {
 // BuildDemo builds cmd/demo, and returns the path of the program.
 func BuildDemo(t testing.TB) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "demo")
-	build := exec.Command("go", "build", "-o", path, ".")
-	build.Dir = filepath.Join(Root(t), "cmd/demo")
-	Must(t, build)
+	return build(t, "demo")
+}
+
+// BuildSidecar builds cmd/shoal, and returns the path of the program.
+func BuildSidecar(t testing.TB) string {
+	t.Helper()
+	return build(t, "shoal")
+}
+
+func build(t testing.TB, name string) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), name)
+	Must(t, exec.Command("go", "build", "-C", filepath.Join(Root(t), "cmd", name), "-o", path))
 	return path
 }
 
@@ -67,10 +78,11 @@ type Process struct {
 }
 
 // Start starts a command. The end of the test kills it, and after a failure logs its last output.
+// The Process collects only the output that cmd doesn't send elsewhere.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{t: t, cmd: cmd, ended: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = &p.Stdout, &p.Stderr
+	cmd.Stdout, cmd.Stderr = cmp.Or[io.Writer](cmd.Stdout, &p.Stdout), cmp.Or[io.Writer](cmd.Stderr, &p.Stderr)
 	cmd.WaitDelay = time.Second // children of the program may keep its output open
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -117,14 +129,22 @@ func (p *Process) Ended() bool {
 	}
 }
 
-// Stop sends a signal and waits for the end of the process. It returns nil if the exit code is 0.
+// Signal sends a signal, unless the process has ended.
+func (p *Process) Signal(signal os.Signal) { _ = p.cmd.Process.Signal(signal) }
+
+// Stop sends a signal, and returns the result of Wait.
 func (p *Process) Stop(signal os.Signal) error {
-	_ = p.cmd.Process.Signal(signal) // fails only if the process has ended
+	p.Signal(signal)
+	return p.Wait()
+}
+
+// Wait waits for the end of the process. It returns nil if the exit code is 0.
+func (p *Process) Wait() error {
 	select {
 	case <-p.ended:
 		return p.err
 	case <-time.After(WaitTimeout):
-		return fmt.Errorf("%s still runs %v after the signal %q", p.cmd, WaitTimeout, signal)
+		return fmt.Errorf("%s still runs after %v", p.cmd, WaitTimeout)
 	}
 }
 
