@@ -33,6 +33,16 @@ func TestBucketOfEverybody(t *testing.T) {
 	s.want(s.ask("POST", "/block", form("rule", "users", "key", "alice", "until", "1h")), "is blocked")
 }
 
+// A lookup says for which cost the key is allowed, because a larger request may be denied.
+func TestVerdictNamesTheCost(t *testing.T) {
+	s := newServer(t)
+	s.rules[0] = bucket.MustRule("upload", "10/hour")
+	s.take("alice")
+	s.want(s.browse("/peek", form("rule", "upload", "key", "alice")), "Allowed for a cost of 1.")
+	s.want(s.ask("POST", "/peek", form("rule", "upload", "key", "alice", "tokens", "9")), "Allowed for a cost of 9.")
+	s.want(s.ask("POST", "/peek", form("rule", "upload", "key", "alice", "tokens", "10")), "Denied: ")
+}
+
 // A confirmation says so if a mode keeps the change from having an effect.
 func TestChangeWithoutEffect(t *testing.T) {
 	s := newServer(t)

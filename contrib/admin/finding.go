@@ -127,7 +127,7 @@ func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (find
 		return f, err
 	}
 	f.Usage, f.Exists = &usage, isUsedOrBlocked(a.withoutSharedLimits(ctx, t.Rule, t.Key, usage))
-	f.Standing, f.Verdict = verdict(d, usage, a.node.InForce(t.Rule, t.Key).Mode())
+	f.Standing, f.Verdict = verdict(d, tokens, usage, a.node.InForce(t.Rule, t.Key).Mode())
 	f.Decision = &decision{
 		Allowed: d.Allowed, Degraded: d.Degraded, WouldDeny: d.WouldDeny, Reason: d.Reason, Limit: d.Limit.String(),
 		Remaining: d.Remaining, RetryAfter: formatDuration(d.RetryAfter), ResetAfter: formatDuration(d.ResetAfter),
@@ -135,7 +135,8 @@ func (a *admin) inspectBucket(ctx context.Context, t target, tokens int64) (find
 	return f, nil
 }
 
-func verdict(d bucket.Decision, usage bucket.Usage, mode bucket.Mode) (findingStatus, string) {
+// verdict explains the decision that a request for the given number of tokens would get.
+func verdict(d bucket.Decision, tokens int64, usage bucket.Usage, mode bucket.Mode) (findingStatus, string) {
 	switch {
 	case mode == bucket.Off:
 		return allowed, "Allowed, because the rule is off."
@@ -148,7 +149,7 @@ func verdict(d bucket.Decision, usage bucket.Usage, mode bucket.Mode) (findingSt
 	case !isUsedOrBlocked(usage):
 		return unused, "No usage: nothing counts against this key."
 	}
-	return allowed, "Allowed."
+	return allowed, fmt.Sprintf("Allowed for a cost of %d.", tokens)
 }
 
 func explainDenial(d bucket.Decision) string {
