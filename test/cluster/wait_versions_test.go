@@ -1,0 +1,115 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// These tests follow "Changing a limit" in docs/limits.md: callers of Wait queue for one key under two
+// versions of a limit.
+
+// workers are four goroutines of one replica that call Wait in a loop, without a deadline.
+type workers struct {
+	turns atomic.Int64
+	stop  func()
+}
+
+func startWorkers(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string) *workers {
+	ctx, cancel := context.WithCancel(s.Context())
+	var running sync.WaitGroup
+	w := &workers{stop: func() {
+		cancel()
+		running.Wait()
+	}}
+	for range 4 {
+		running.Go(func() {
+			for ctx.Err() == nil {
+				if _, err := r.Wait(ctx, rule, key, 1); err == nil {
+					w.turns.Add(1)
+				} else if ctx.Err() == nil {
+					s.Errorf("Wait(%v, %q) = %v, want nil", rule, key, err)
+					return
+				}
+			}
+		})
+	}
+	return w
+}
+
+// wantRates measures the turns a second of each group of workers. They may be off by one.
+func wantRates(s *sim.Cluster, when string, want map[*workers]float64) {
+	s.Helper()
+	const period = 10 * time.Second
+	time.Sleep(2 * time.Second) // waiting callers notice a change within a second
+	for w := range want {
+		w.turns.Store(0)
+	}
+	time.Sleep(period)
+	for w, rate := range want {
+		if got := float64(w.turns.Load()) / period.Seconds(); got < rate-1 || got > rate+1 {
+			s.Errorf("%s, workers get %v turns a second, want %v", when, got, rate)
+		}
+	}
+}
+
+func evenRate(count float64) string { return fmt.Sprint(count, "/second burst 1") }
+
+func TestOnlyHigherVersionOfALimitGetsTurns(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		lower := startWorkers(s, s.Replicas[0], bucket.MustRule("api", evenRate(20)), "acme")
+		defer lower.stop()
+		higher := startWorkers(s, s.Replicas[1], bucket.MustRule("api", evenRate(25)), "acme")
+		defer higher.stop()
+		wantRates(s, "without an override", map[*workers]float64{lower: 0, higher: 25})
+	})
+}
+
+// An override gives both versions the new limit, so both get turns. Another customer keeps its limit.
+func TestOverrideBeforeChangingALimit(t *testing.T) {
+	const oldRate, otherRate = 20, 5
+	for name, tt := range map[string]struct {
+		oldRule, newRule, otherRule string
+		overriddenKey               string
+	}{
+		"no plans":          {"api", "api", "search", ""},
+		"a changed plan":    {"api@gold", "api@gold", "api@free", "acme"},
+		"another plan":      {"api@silver", "api@gold", "api@free", "acme"},
+		"limits of tenants": {"api", "api", "api", "acme"},
+	} {
+		for _, newRate := range []float64{25, 10} {
+			t.Run(fmt.Sprint(name, " from ", oldRate, " to ", newRate), func(t *testing.T) {
+				sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+					a, b := s.Replicas[0], s.Replicas[1]
+					other := startWorkers(s, a, bucket.MustRule(tt.otherRule, evenRate(otherRate)), "globex")
+					defer other.stop()
+					before := startWorkers(s, a, bucket.MustRule(tt.oldRule, evenRate(oldRate)), "acme")
+					defer before.stop()
+					time.Sleep(time.Second)
+
+					override := cluster.Override{Rule: "api", Key: tt.overriddenKey, Change: evenRate(newRate), Until: time.Now().Add(time.Hour), By: "ann"}
+					if _, err := a.Override(s.Context(), override); err != nil {
+						s.Fatal(err)
+					}
+					after := startWorkers(s, b, bucket.MustRule(tt.newRule, evenRate(newRate)), "acme")
+					defer after.stop()
+					wantRates(s, "during the override", map[*workers]float64{before: newRate / 2, after: newRate / 2, other: otherRate})
+
+					before.stop()
+					if err := operator.EndAll(a.Node); err != nil {
+						s.Fatal(err)
+					}
+					wantRates(s, "after the override", map[*workers]float64{after: newRate, other: otherRate})
+				})
+			})
+		}
+	}
+}
