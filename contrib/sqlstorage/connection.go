@@ -10,10 +10,11 @@ import (
 // connection that turns out to be closed.
 //
 // A restart or an idle timeout of the server closes all idle connections, and the pool notices that
-// only when each one is used. So connect tries all of them, and then a new one. A failure to open a
-// connection is final, because each further attempt could wait for a timeout.
+// only when each one is used. The service may also hold some of them, and return them meanwhile. So
+// connect retries once for each open connection. A failure to open a new one is final, because each
+// further attempt could wait for a timeout.
 func (s *storage) connect(ctx context.Context, firstUse func(*sql.Conn) error) (*sql.Conn, error) {
-	for idle := s.db.Stats().Idle; ; idle-- {
+	for retries := s.db.Stats().OpenConnections; ; retries-- {
 		conn, err := s.db.Conn(ctx)
 		if err != nil {
 			return nil, err
@@ -24,7 +25,7 @@ func (s *storage) connect(ctx context.Context, firstUse func(*sql.Conn) error) (
 		}
 		isClosed := conn.PingContext(ctx) != nil // not all drivers report that as driver.ErrBadConn
 		discard(conn)
-		if !isClosed || idle == 0 {
+		if !isClosed || retries == 0 {
 			return nil, err
 		}
 	}

@@ -80,6 +80,26 @@ func fillPool(t *testing.T, db *sql.DB, n int) {
 	}
 }
 
+// The service holds the pool's only connection while it is closed, and returns it to a waiting Save.
+func TestClosedConnectionOfAFullPool(t *testing.T) {
+	proxy := startProxy(t, newPostgres(t))
+	for _, driver := range []string{"pgx", "postgres"} {
+		t.Run(driver, func(t *testing.T) {
+			db := connect(t, driver, proxy.url("root"))
+			db.SetMaxOpenConns(1)
+			s := open(t, db, sqlstorage.PostgreSQL)
+			held, err := db.Conn(t.Context())
+			must(t, err)
+			proxy.resetAll()
+			saved := make(chan error, 1)
+			go func() { saved <- s.Save(t.Context(), "blob", nil) }()
+			program.AwaitTrue(t, "Save to wait for a connection", func() bool { return db.Stats().WaitCount > 0 })
+			must(t, held.Close())
+			must(t, <-saved)
+		})
+	}
+}
+
 // A start tries to connect only once. Each further attempt could wait for a timeout of the driver, or
 // count as another failed login.
 func TestFailedConnectionIsNotRepeated(t *testing.T) {
