@@ -73,6 +73,28 @@ func TestOnlyHigherVersionOfALimitGetsTurns(t *testing.T) {
 	})
 }
 
+// An override lowers the count below the cost of queued calls. They pass if its burst covers that cost.
+func TestOverrideWithTheBurstOfQueuedCalls(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, old := s.StartAlone(), bucket.MustRule("api", "1000/second")
+		ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+		defer cancel()
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		for range 8 {
+			waiting.Go(func() {
+				if _, err := r.Wait(ctx, old, "acme", 800); err != nil {
+					s.Errorf("Wait(800) = %v, want nil", err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if err := operator.Change(r.Node, old, "500/second burst 800"); err != nil {
+			s.Error(err)
+		}
+	})
+}
+
 // An override gives both versions the new limit, so both get turns. Another customer keeps its limit.
 func TestOverrideBeforeChangingALimit(t *testing.T) {
 	const oldRate, otherRate = 20, 5
