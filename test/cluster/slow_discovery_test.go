@@ -94,12 +94,34 @@ func publishReplicas(s *sim.Cluster, dns *dnstest.Server, delay time.Duration) (
 	return host
 }
 
+// useUpQuotas lets 100 customers use up their month. The returned function has each customer ask each
+// of the replicas once, and checks that none is served.
+func useUpQuotas(s *sim.Cluster) (wantDeniedAt func(...*sim.Replica)) {
+	const customers = 100
+	quota := bucket.MustRule("api", "10/month calendar")
+	for i := range customers {
+		s.Any().MustTake(quota, fmt.Sprint(i), 10)
+	}
+	return func(replicas ...*sim.Replica) {
+		s.Helper()
+		served := 0
+		for _, r := range replicas {
+			for i := range customers {
+				if r.MustTake(quota, fmt.Sprint(i), 1).Allowed {
+					served++
+				}
+			}
+		}
+		if served != 0 {
+			s.Errorf("%d of %d requests were served, want 0", served, len(replicas)*customers)
+		}
+	}
+}
+
 // 100 customers have used up their month, and a deploy replaces three replicas one by one. Then each
 // customer asks each replica once.
 func TestDeployWithSlowDiscoveryResetsNoQuota(t *testing.T) {
 	sim.Long(t)
-	const customers = 100
-	quota := bucket.MustRule("api", "10/month calendar")
 	byName := func(host string) sim.Option { return withSeeds(host) }
 	byService := func(host string) sim.Option { return withSeeds(servicePrefix + host) }
 	byDiscover := func(delay time.Duration) func(string) sim.Option {
@@ -121,9 +143,7 @@ func TestDeployWithSlowDiscoveryResetsNoQuota(t *testing.T) {
 		runWithDNS(t, name, func(s *sim.Cluster, dns *dnstest.Server) {
 			old := s.Start(3)
 			s.Settle()
-			for i := range customers {
-				s.Any().MustTake(quota, fmt.Sprint(i), 10)
-			}
+			wantDeniedAt := useUpQuotas(s)
 			for _, r := range old {
 				source := tt.source(publishReplicas(s, dns, tt.dnsDelay))
 				if tt.isLate {
@@ -136,17 +156,7 @@ func TestDeployWithSlowDiscoveryResetsNoQuota(t *testing.T) {
 			if tt.isLate {
 				time.Sleep(10 * time.Second) // the last replica still counts alone
 			}
-			served := 0
-			for _, r := range s.Replicas {
-				for i := range customers {
-					if r.MustTake(quota, fmt.Sprint(i), 1).Allowed {
-						served++
-					}
-				}
-			}
-			if served != 0 {
-				s.Errorf("%d of %d requests were served, want 0", served, 3*customers)
-			}
+			wantDeniedAt(s.Replicas...)
 		})
 	}
 }
@@ -288,21 +298,8 @@ func TestStartDuringNetworkOutage(t *testing.T) {
 // as it is ready, and must never have owned a partition apart from the cluster.
 func wantJoinWithoutReset(s *sim.Cluster, limit time.Duration, options ...sim.Option) {
 	s.Helper()
-	const customers = 100
-	quota := bucket.MustRule("api", "10/month calendar")
-	for i := range customers {
-		s.Any().MustTake(quota, fmt.Sprint(i), 10)
-	}
-	newcomer := startReadyWithin(s, limit, options...)
-	served := 0
-	for i := range customers {
-		if newcomer.MustTake(quota, fmt.Sprint(i), 1).Allowed {
-			served++
-		}
-	}
-	if served != 0 {
-		s.Errorf("%d of %d requests were served, want 0", served, customers)
-	}
+	wantDeniedAt := useUpQuotas(s)
+	wantDeniedAt(startReadyWithin(s, limit, options...))
 	s.Settle()
 	for _, r := range s.Replicas {
 		if merged := r.Status().Ownership.Merged; merged != 0 {

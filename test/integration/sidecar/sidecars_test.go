@@ -3,7 +3,6 @@
 package sidecar
 
 import (
-	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -45,10 +44,7 @@ func awaitCluster(t *testing.T, sidecars []*sidecar) {
 	t.Helper()
 	for _, s := range sidecars {
 		url := "http://" + s.operations
-		program.AwaitPort(t, s.operations)
-		program.AwaitTrue(t, "the sidecar at "+url, func() bool {
-			return do(t, "GET", url+"/readyz", "") == http.StatusOK && traffic.SidecarHasMembers(url, len(sidecars))
-		})
+		program.AwaitTrue(t, "the sidecar at "+url, func() bool { return traffic.HasJoined(url, len(sidecars)) })
 	}
 }
 

@@ -102,12 +102,7 @@ func awaitCluster(replicas ...*replica) {
 			if r.Ended() {
 				r.t.Fatalf("the replica at %s has ended: %v", url, r.Wait())
 			}
-			response, err := traffic.Client().Get(url + "/readyz")
-			if err != nil {
-				return false
-			}
-			response.Body.Close()
-			return response.StatusCode == http.StatusOK && traffic.SidecarHasMembers(url, len(replicas))
+			return traffic.HasJoined(url, len(replicas))
 		})
 	}
 }

@@ -69,10 +69,11 @@ func TestQuotasOutliveCrashes(t *testing.T) {
 
 // sidecars is a cluster of three processes, with a record of its traffic.
 type sidecars struct {
-	t                     *testing.T
-	dir, database, secret string
-	processes             []*program.Process
-	apis                  []string
+	t                *testing.T
+	shoal, dir       string
+	database, secret string
+	processes        []*program.Process
+	apis             []string
 
 	requests int
 	charges  [][]time.Time // by customer
@@ -80,9 +81,8 @@ type sidecars struct {
 
 func newSidecars(t *testing.T, database string) *sidecars {
 	dir := t.TempDir()
-	program.Must(t, exec.Command("go", "build", "-C", filepath.Join(program.Root(t), "cmd/shoal"), "-o", dir))
 	must(t, os.WriteFile(filepath.Join(dir, "rules.yaml"), []byte("rules: {quota: 1000/720h fixed}"), 0o600))
-	return &sidecars{t: t, dir: dir, database: database, secret: rand.Text(), charges: make([][]time.Time, customers)}
+	return &sidecars{t: t, shoal: program.BuildSidecar(t), dir: dir, database: database, secret: rand.Text(), charges: make([][]time.Time, customers)}
 }
 
 // start starts all processes with new names and addresses, and waits until they are one cluster.
@@ -91,7 +91,7 @@ func (s *sidecars) start() {
 	gossip, operations := addresses[:3], addresses[3:6]
 	s.apis, s.processes = addresses[6:], nil
 	for i, api := range s.apis {
-		cmd := exec.Command("./shoal", "-rules", "rules.yaml", "-no-token", "-listen", api, "-ops", operations[i])
+		cmd := exec.Command(s.shoal, "-rules", "rules.yaml", "-no-token", "-listen", api, "-ops", operations[i])
 		cmd.Dir = s.dir
 		cmd.Env = []string{
 			"SHOAL_SNAPSHOTS=" + s.database, "SHOAL_NAME=" + rand.Text(), "SHOAL_SECRET=" + s.secret,
@@ -101,11 +101,7 @@ func (s *sidecars) start() {
 		s.processes = append(s.processes, program.Start(s.t, cmd))
 	}
 	for _, address := range operations {
-		program.Await(s.t, func() error {
-			_, err := bodyOf(http.Get("http://" + address + "/readyz"))
-			return err
-		})
-		program.AwaitTrue(s.t, "three members", func() bool { return traffic.SidecarHasMembers("http://"+address, 3) })
+		program.AwaitTrue(s.t, address+" to join", func() bool { return traffic.HasJoined("http://"+address, 3) })
 	}
 }
 

@@ -175,6 +175,17 @@ func (tr *Traffic) SwitchTo(base string) { tr.base = base }
 // SidecarHasMembers reports whether the metrics of a sidecar show a cluster of n members.
 func SidecarHasMembers(url string, n int) bool { return SidecarHasGauge(url, "shoal_members", n) }
 
+// HasJoined reports whether a sidecar or a replica of the demo is ready, in a cluster of n members.
+// url is that of its probes and metrics.
+func HasJoined(url string, n int) bool {
+	response, err := Client().Get(url + "/readyz")
+	if err != nil {
+		return false
+	}
+	response.Body.Close()
+	return response.StatusCode == http.StatusOK && SidecarHasMembers(url, n)
+}
+
 // SidecarHasGauge reports whether the named metric of a sidecar has the value n.
 func SidecarHasGauge(url, name string, n int) bool {
 	response, err := Client().Get(url + "/metrics")
