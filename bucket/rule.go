@@ -24,12 +24,16 @@ const (
 // Two rules with the same name share their buckets, in one process and between replicas. Within
 // a rule, a limit is identified by its Name, or without a Name by its Algorithm and Per. So
 // adding, removing or reordering limits leaves the others alone, and a limit keeps the usage of its
-// keys when its Count or Burst changes. To keep it when Per or Algorithm changes, the limit needs a
-// Name.
+// keys when its Count or Burst changes. A limit with a Name also keeps it when Algorithm changes, or
+// when Per changes and is less than a Day both before and after.
+//
+// A limit with a Per of a Day or more shares its usage with no other period, even if it has a Name.
+// So a monthly quota that becomes a daily one starts at zero, and a rollback finds the month's usage
+// again.
 //
 // A name such as "api@gold" makes a plan: the rule has the name "api", and so shares its buckets
-// with "api" and with "api@free". A customer who changes the plan keeps the usage. Overrides and
-// metrics tell the plans apart.
+// with "api" and with "api@free". A customer who changes the plan keeps the usage of a quota that
+// has the same Name and Per in both plans. Overrides and metrics tell the plans apart.
 //
 // A lower limit creates no debt. A key that has used more than the new limit allows is denied, and
 // gets its tokens back as fast as the faster of the two limits gives them.

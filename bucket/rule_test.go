@@ -110,7 +110,7 @@ func TestMustRulePanics(t *testing.T) {
 }
 
 // A limit keeps its identity when its count, its position or its neighbours change. With a name it
-// keeps it in every case.
+// also keeps it under another algorithm, and among periods below a day.
 func TestIdentities(t *testing.T) {
 	identities := func(text string) (ids []uint64) {
 		for _, part := range opaque.Rule(bucket.MustRule("r", text)).Compiled.Parts {
@@ -118,12 +118,13 @@ func TestIdentities(t *testing.T) {
 		}
 		return ids
 	}
-	base := identities("5/second; 6/minute; 7/hour fixed; a = 8/day; penalty 9/hour; penalty 10/hour fixed")
+	base := identities("5/second; 6/minute; 7/hour fixed; a = 8/minute; penalty 9/hour; penalty 10/hour fixed; q = 11/day; penalty p = 12/day")
 	for text, indexes := range map[string][]int{
 		"1/minute burst 3; 2 per 1000ms":                 {1, 0},
 		"1/hour fixed aligned; 3/minute; a=1/hour":       {2, 1, 3},
 		"a = 1/hour sliding; 0/second":                   {3, 0},
-		"1/minute; penalty 1/hour fixed; penalty 1/hour": {1, 5, 4},
+		"1/minute; penalty 1/hour fixed; penalty 1/hour": {1, 6, 5},
+		"q = 1/day calendar; penalty p = 1/24h fixed":    {4, 7},
 	} {
 		for i, id := range identities(text) {
 			if id != base[indexes[i]] {
@@ -131,7 +132,7 @@ func TestIdentities(t *testing.T) {
 			}
 		}
 	}
-	for _, id := range identities("5/hour; 6/second leaky; 7/hour sliding; b = 8/day; 8/day; penalty 5/second") {
+	for _, id := range identities("5/hour; 6/second leaky; 7/hour sliding; b = 8/minute; a = 8/day; q = 11/week; penalty 5/second; penalty p = 12/hour") {
 		if slices.Contains(base, id) {
 			t.Errorf("a new limit has the identity %#x of an old one", id)
 		}
@@ -140,16 +141,32 @@ func TestIdentities(t *testing.T) {
 		t.Errorf("two limits with one identity: %v", err)
 	}
 	slices.Sort(base)
-	if len(slices.Compact(base)) != 6 {
+	if len(slices.Compact(base)) != 8 {
 		t.Error("two limits have one identity")
 	}
 	// These numbers are part of the protocol between replicas.
-	if got := identities("5/second; a = 5/second"); !slices.Equal(got, []uint64{0x4dcec479d894b56a, 0x96c20860cd93a249}) {
+	if got := identities("5/second; a = 5/second; q = 5/month; 5/month"); !slices.Equal(got, []uint64{0x4dcec479d894b56a, 0x96c20860cd93a249, 0x25d48b066242a4a4, 0xe12c0b70338d67a0}) {
 		t.Errorf("identities have changed: %#x", got)
 	}
 	// So rules for many tenants share their compiled form between replicas.
 	if a, b := opaque.Rule(bucket.MustRule("a", "5/second")).Compiled, opaque.Rule(bucket.MustRule("b", "5/second")).Compiled; a.Encoded != b.Encoded {
 		t.Error("the encoded form depends on the rule's name")
+	}
+}
+
+// A rule can't have a name twice, even if the two limits would have separate buckets.
+func TestNameTwice(t *testing.T) {
+	limits := []string{"1/second", "1/hour fixed", "1/day", "1/day calendar", "9/month"}
+	for _, first := range limits {
+		for _, second := range limits {
+			for _, kind := range []string{"", "penalty "} {
+				text := "q = " + first + "; " + kind + "q = " + second
+				const want = `bucket: rule "r": limits 1 and 2 are both named "q"`
+				if _, err := bucket.ParseRule("r", text); err == nil || err.Error() != want {
+					t.Errorf("ParseRule(%q) = %v, want %s", text, err, want)
+				}
+			}
+		}
 	}
 }
 

@@ -10,7 +10,8 @@ import (
 )
 
 // Reset makes every bucket of key full, under all limits and penalties of the rule, and ends any
-// block set by Block.
+// block set by Block. A limit that only another plan has, such as a quota with another period, keeps
+// its usage.
 //
 // Other replicas may deny the key for up to 0.5 s longer, because denials are cached. Charges that
 // were made without the owner or by slack, and are reported after the Reset, still count. Reset

@@ -127,10 +127,10 @@ func TestWaitReturnsNoDelay(t *testing.T) {
 	}
 }
 
-// A receipt is older than a change of its rule. The quota must not refill in a minute.
+// A receipt is older than a change of its rule. The slower limit must not refill in a minute.
 func TestReceiptOfAFormerRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, before, after := start(t, Config{}), bucket.MustRule("api", "q = 100/minute"), bucket.MustRule("api", "q = 100/month calendar from 15")
+		n, before, after := start(t, Config{}), bucket.MustRule("api", "q = 100/minute"), bucket.MustRule("api", "q = 100/12h fixed")
 		d, err := n.Take(t.Context(), before, "alice", 5)
 		_, errTake := n.Take(t.Context(), after, "alice", 90)
 		_, errSettle := n.Settle(t.Context(), d.Receipt, 7)

@@ -45,7 +45,7 @@ const maxFileSize = 16 << 20
 //
 // A limit is a fixed window that begins at a multiple of its length since the Unix epoch. The name
 // of its rule is the same as for [Rules], such as "edge/path=%2Fapi%2F*/tenant". Usage is therefore
-// kept when a limit's numbers change. It also carries over to a rules file that uses "fixed
+// kept when a limit's count changes. It also carries over to a rules file that uses "fixed
 // aligned" with the same period, for values that Rules doesn't normalize. The end of a name with
 // more than 256 bytes is replaced by a digest.
 type Config struct {

@@ -32,8 +32,8 @@ func TestChangedRules(t *testing.T) {
 		{"3600/hour leaky", 3600, "1/hour leaky", hour, 1},
 		{"1000/hour log", 1000, "10/hour log", hour, 10},
 		{"1000/hour sliding", 1000, "1/hour sliding", hour + 999*hour/1000 + 1, 1},
-		{"q = 1000/day", 500, "q = 10/second", 49100 * time.Millisecond, 1},
-		{"q = 1000/hour fixed", 1000, "q = 5/year calendar", hour, 5},
+		{"q = 1000/12h", 500, "q = 10/second", 49100 * time.Millisecond, 1},
+		{"q = 1000/hour fixed", 1000, "q = 5/12h fixed aligned", hour, 5},
 		{"1000/day", 1000, "10/second; 1000/day", day / 1000, 1},
 		{"10/second; 1000/day fixed", 10, "10/day fixed", day, 10},
 		{"5/minute fixed; 5/day fixed", 5, "5/day fixed; 9/minute fixed", day, 5},
@@ -70,12 +70,14 @@ func TestChangedRules(t *testing.T) {
 // Looking at a key under another plan, cheaper or better, leaves the key as it was.
 func TestLookingChangesNothing(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
-		r, rule := s.StartAlone(), bucket.MustRule("api", "q = 100/day")
+		r, rule := s.StartAlone(), bucket.MustRule("api", "q = 100/10h")
 		r.MustTake(rule, "ann", 50)
-		for _, text := range []string{"q = 1/year", "q = 1000/second", "q = 60/hour log", "q = 0/day"} {
+		for _, text := range []string{"q = 1/23h", "q = 1000/second", "q = 60/hour log", "q = 0/10h"} {
 			r.Left(bucket.MustRule("api", text), "ann")
-			mustUsage(s, r, bucket.MustRule("api", text), "ann")
-			time.Sleep(bucket.Day / 10)
+			if usedOf(s, r, bucket.MustRule("api", text), "ann") == 0 {
+				s.Errorf("Usage(%s) = 0 used, want the usage of the key's own plan", text)
+			}
+			time.Sleep(time.Hour)
 		}
 		if left := r.Left(rule, "ann"); left != 90 {
 			t.Errorf("%d tokens left, want 90", left)
@@ -148,10 +150,10 @@ func TestUsageUnderALowerLimit(t *testing.T) {
 		old, changed string
 		used, debt   int64
 	}{
-		{"q = 1000/day fixed", "q = 100/hour fixed", 900, 0},
-		{"q = 1000/day fixed", "q = 100/hour fixed", 1050, 50},
-		{"q = 1000/day", "q = 10/second", 900, 0},
-		{"q = 1000/day log", "q = 100/hour sliding", 900, 0},
+		{"q = 1000/12h fixed", "q = 100/hour fixed", 900, 0},
+		{"q = 1000/12h fixed", "q = 100/hour fixed", 1050, 50},
+		{"q = 1000/12h", "q = 10/second", 900, 0},
+		{"q = 1000/12h log", "q = 100/hour sliding", 900, 0},
 		{"q = 1000/day fixed", "q = 2000/day fixed", 1050, 0},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {

@@ -137,7 +137,7 @@ func TestSnapshotsThatWereSavedTooLateAreDeleted(t *testing.T) {
 func TestBucketOfAFormerLimitIsNotRestored(t *testing.T) {
 	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
-		long, short := bucket.MustRule("api", "quota = 100/720h"), bucket.MustRule("api", "quota = 100/second")
+		long, short := bucket.MustRule("api", "quota = 100/23h"), bucket.MustRule("api", "quota = 100/second")
 		m := &mount{disk: newDisk()}
 		r := startSaved(s, m)
 		r.MustTake(long, "alice", 100)
