@@ -79,14 +79,16 @@ func withPause(_ *testing.T, node *cluster.Node, provider action) action {
 	return post(pausingTransport(node), 10*time.Second, 0, provider)
 }
 
-func overGRPC(t *testing.T, node *cluster.Node, provider action) action {
-	limit := &outgoing.Interceptor{Limiter: node, Rule: bucket.MustRule("provider", "20/second burst 1")}
-	client, _ := connect(t, handler{serve: provider}, limit)
-	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-		_, err := unary(ctx, client)
-		return err
+func overGRPC(limit string) recipe {
+	return func(t *testing.T, node *cluster.Node, provider action) action {
+		interceptor := &outgoing.Interceptor{Limiter: node, Rule: bucket.MustRule("provider", limit)}
+		client, _ := connect(t, handler{serve: provider}, interceptor)
+		return func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+			defer cancel()
+			_, err := unary(ctx, client)
+			return err
+		}
 	}
 }
 
@@ -190,7 +192,7 @@ func TestRecipesUnderOverload(t *testing.T) {
 		"HTTP":                    {overHTTP("20/second burst 1"), quick, 20, 15 * time.Second},
 		"HTTP in a gateway":       {inGateway(overHTTP("20/second burst 1")), quick, 20, 15 * time.Second},
 		"HTTP with Pause":         {withPause, quick, 20, 15 * time.Second},
-		"gRPC":                    {overGRPC, quick, 20, 15 * time.Second},
+		"gRPC":                    {overGRPC("20/second burst 1"), quick, 20, 15 * time.Second},
 		"a model's tokens":        {toModel(2000, 1000), 2 * time.Second, 1.5, time.Minute},
 		"a model's requests":      {toModel(0, 100), time.Second, 500.0 / 60, 30 * time.Second},
 		"a model's slots":         {toModel(0, 500), 10 * time.Second, 2, time.Minute},

@@ -58,13 +58,14 @@ func inDocs(t *testing.T, pattern string, minimum int, check func(page, found st
 	}
 }
 
+// words removes comments, and the spaces between words.
+func words(code string) string {
+	code = regexp.MustCompile(`(?m)(^|\s)//.*`).ReplaceAllString(code, "")
+	return strings.Join(strings.Fields(code), " ")
+}
+
 // Each block of Go code in the documentation is a part of an example, so the code compiles.
 func TestDocsHaveTestedCode(t *testing.T) {
-	// words removes comments, and the spaces between words.
-	words := func(code string) string {
-		code = regexp.MustCompile(`(?m)(^|\s)//.*`).ReplaceAllString(code, "")
-		return strings.Join(strings.Fields(code), " ")
-	}
 	var examples strings.Builder
 	for _, text := range readFiles(t, `/example\w*_test\.go$|^cmd/hello/main\.go$`) {
 		examples.WriteString(words(text))
@@ -74,6 +75,20 @@ func TestDocsHaveTestedCode(t *testing.T) {
 			t.Errorf("%s: no example has this code:\n%s", page, code)
 		}
 	})
+}
+
+// The loop that "go doc outgoing.WaitError" shows is the one that the tests of workers run.
+func TestWaitErrorShowsTestedCode(t *testing.T) {
+	files := readFiles(t, `^outgoing/(errors|example_worker_test)\.go$`)
+	var shown string
+	for line := range strings.Lines(files["outgoing/errors.go"]) {
+		if code, isCode := strings.CutPrefix(line, "//\t"); isCode {
+			shown += code
+		}
+	}
+	if shown == "" || !strings.Contains(words(files["outgoing/example_worker_test.go"]), words(shown)) {
+		t.Errorf("the example lacks the code in the comment of WaitError:\n%s", shown)
+	}
 }
 
 // The first column of some tables has the text of a rule.
