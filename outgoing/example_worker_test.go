@@ -16,7 +16,8 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// retryUntilSent repeats a call until it gets its turn. send must build a new request each time.
+// retryUntilSent repeats a request until it gets its turn. send must build and send only that one
+// request, because all that it does may be repeated.
 func retryUntilSent(ctx context.Context, send func(context.Context) error) error {
 	for {
 		err := send(ctx)
@@ -29,6 +30,16 @@ func retryUntilSent(ctx context.Context, send func(context.Context) error) error
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+}
+
+// workerClient returns a client that follows no redirect. If a redirect got no turn, retryUntilSent
+// would repeat the request that led to it, which the provider has already processed.
+func workerClient(transport *outgoing.Transport) *http.Client {
+	return &http.Client{
+		Transport:     transport,
+		Timeout:       20 * time.Second,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
@@ -45,9 +56,9 @@ func ExampleWaitError() {
 	}
 	defer node.Close()
 
-	client := &http.Client{Transport: &outgoing.Transport{
+	client := workerClient(&outgoing.Transport{
 		Limiter: node, Rule: bucket.MustRule("provider", "20/second burst 1"), MaxWait: 250 * time.Millisecond,
-	}}
+	})
 	send := func(ctx context.Context) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, provider.URL, nil)
 		if err != nil {

@@ -77,6 +77,48 @@ func TestWorkersKeepTheirJobs(t *testing.T) {
 	}
 }
 
+// Each job posts an order, and the provider redirects to its page. The two requests have their own
+// loops, so a page that gets no turn doesn't repeat the order.
+func TestWorkersRepeatNoProcessedRequest(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		const jobs = 25
+		var orders, pages atomic.Int64
+		provider := sender(func(r *http.Request) (*http.Response, error) {
+			if r.Method == http.MethodPost {
+				orders.Add(1)
+				return answering(tryResult(http.StatusSeeOther, "Location", "/orders/1"), http.NoBody)(r)
+			}
+			pages.Add(1)
+			return answering(fine, http.NoBody)(r)
+		})
+		client := workerClient(&outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "1/second burst 1"), Base: provider})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		send := func(method, path string) (location string, err error) {
+			err = retryUntilSent(ctx, func(ctx context.Context) error {
+				r, _ := http.NewRequestWithContext(ctx, method, "https://api.example.com"+path, nil)
+				w, err := client.Do(r)
+				if err != nil {
+					return err
+				}
+				location = w.Header.Get("Location")
+				return w.Body.Close()
+			})
+			return location, err
+		}
+		workThrough(jobs, 16, func(int) error {
+			page, err := send(http.MethodPost, "/orders")
+			if err == nil {
+				_, err = send(http.MethodGet, page)
+			}
+			return err
+		})
+		if orders.Load() != jobs || pages.Load() != jobs {
+			t.Errorf("the provider got %d orders and served %d pages, want %d of each", orders.Load(), pages.Load(), jobs)
+		}
+	})
+}
+
 // A worker stops trying when its context or its node ends, whatever keeps it waiting.
 func TestWorkerEndsWithItsContextOrNode(t *testing.T) {
 	const after = 10500 * time.Millisecond
