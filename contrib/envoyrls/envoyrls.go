@@ -165,7 +165,7 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 }
 
 // Use replaces the source for all subsequent requests, for example after a change of the
-// configuration. source must not be nil. Rules with the same name keep their usage.
+// configuration. source must not be nil. A changed count keeps the usage.
 func (s *Service) Use(source Source) { s.source.Store(&source) }
 
 // ShouldRateLimit implements the protocol.
