@@ -132,7 +132,10 @@ func TestIdentities(t *testing.T) {
 			}
 		}
 	}
-	for _, id := range identities("5/hour; 6/second leaky; 7/hour sliding; b = 8/minute; a = 8/day; q = 11/week; penalty 5/second; penalty p = 12/hour") {
+	for _, id := range slices.Concat(
+		identities("5/hour; 6/second leaky; 7/hour sliding; b = 8/day; 8/day; penalty 5/second"),
+		identities("b = 8/minute; a = 8/day; q = 11/week; penalty p = 12/hour"),
+	) {
 		if slices.Contains(base, id) {
 			t.Errorf("a new limit has the identity %#x of an old one", id)
 		}
