@@ -1,8 +1,6 @@
 package cluster_test
 
 import (
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -26,7 +24,7 @@ func TestMonthlyPlanToDailyAndBack(t *testing.T) {
 		s.wantUsed(daily, 0)
 		s.wantNotice(monthly, false)
 
-		s.deploy()
+		s.Deploy(s.snapshots)
 		s.wantNotice(daily, false)
 		s.importUsage(daily, 50)
 		s.take(daily, 29)
@@ -39,7 +37,7 @@ func TestMonthlyPlanToDailyAndBack(t *testing.T) {
 		s.wantNotice(daily, true)
 		s.wantNotice(daily, false)
 
-		s.deploy()
+		s.Deploy(s.snapshots)
 		s.importUsage(monthly, 900)
 		s.take(monthly, 100)
 		s.wantUsed(monthly, 1000)
@@ -80,27 +78,11 @@ func startPlanStory(c *sim.Cluster, rule *bucket.Rule) *planStory {
 	return s
 }
 
-// deploy replaces the replicas one at a time.
-func (s *planStory) deploy() {
-	for _, old := range slices.Clone(s.Replicas) {
-		s.Start(1, s.snapshots)
-		s.Settle()
-		s.Leave(old)
-		s.Settle()
-	}
-}
-
 // restartAll stops all replicas at once, and starts new ones after the downtime.
 func (s *planStory) restartAll(downtime time.Duration) {
-	var closing sync.WaitGroup
-	for _, r := range slices.Clone(s.Replicas) {
-		closing.Go(func() { s.Leave(r) })
-	}
-	closing.Wait()
+	s.LeaveAtOnce(s.Replicas)
 	time.Sleep(downtime)
-	s.Seeds = []string{s.Host(s.Started+1).Addr() + sim.GossipPort}
-	s.Start(3, s.snapshots)
-	s.Seeds = nil
+	s.StartAnew(3, s.snapshots)
 	s.Settle()
 }
 

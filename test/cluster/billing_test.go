@@ -284,19 +284,15 @@ func (b *billing) split(sides int, length time.Duration) {
 // restartAll replaces all replicas. The new ones get their disk after a delay.
 func (b *billing) restartAll(delay time.Duration) {
 	old := slices.Clone(b.Replicas)
-	var draining, closing sync.WaitGroup
+	var draining sync.WaitGroup
 	for _, r := range old {
 		draining.Go(func() { b.drain(r) })
 	}
 	draining.Wait()
 	time.Sleep(time.Second)
-	for _, r := range old {
-		closing.Go(func() { b.Leave(r) })
-	}
-	closing.Wait()
+	b.LeaveAtOnce(old)
 	b.disk.gone.Store(delay > 0)
-	b.Seeds = []string{b.Host(b.Started+1).Addr() + sim.GossipPort}
-	b.Start(len(old), saved(b.disk))
+	b.StartAnew(len(old), saved(b.disk))
 	time.Sleep(delay)
 	b.disk.gone.Store(false)
 	time.Sleep(maxSaveDelay)

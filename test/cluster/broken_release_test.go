@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"fmt"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -82,11 +81,7 @@ func TestBrokenReleaseAfterOldReplicasHaveLeft(t *testing.T) {
 				for leavers := range slices.Chunk(old[:tt.steps*tt.perStep], tt.perStep) {
 					s.Start(len(leavers))
 					s.Settle()
-					var closing sync.WaitGroup
-					for _, r := range leavers {
-						closing.Go(func() { s.Leave(r) })
-					}
-					closing.Wait()
+					s.LeaveAtOnce(leavers)
 				}
 				for _, r := range s.Others(old...) {
 					s.Kill(r)

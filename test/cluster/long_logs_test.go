@@ -131,8 +131,7 @@ func TestLongLogsOutliveARestartOfAll(t *testing.T) {
 		sendRounds(s, keys, 3, 300, maxSaveDelay)
 		for _, replicas := range []int{1, 3} {
 			endAll(s, nil, false)
-			s.Seeds = []string{s.Host(s.Started+1).Addr() + sim.GossipPort}
-			s.Start(replicas, memory, dir)
+			s.StartAnew(replicas, memory, dir)
 			s.Settle()
 			wantLogsOf(s, keys, 900)
 		}

@@ -35,8 +35,7 @@ func TestBytesWrittenPerDay(t *testing.T) {
 				s.Settle()
 				for range tt.restarts {
 					endAll(s, nil, false)
-					s.Seeds = []string{s.Host(s.Started+1).Addr() + sim.GossipPort}
-					s.Start(3, saved(shared))
+					s.StartAnew(3, saved(shared))
 					s.Settle()
 				}
 				time.Sleep(maxSaveDelay)

@@ -4,7 +4,6 @@ package cluster_test
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -85,20 +84,13 @@ func TestAYearOfQuotas(t *testing.T) {
 		for round := range 20 {
 			midnight = midnight.Add(19 * bucket.Day)
 			time.Sleep(time.Until(midnight) - time.Minute)
-			s.Seeds = []string{s.Host(s.Started+1).Addr() + sim.GossipPort}
-			s.Start(3, storage)
+			s.StartAnew(3, storage)
 			s.Settle()
-			s.Seeds = nil
 			time.Sleep(maxSaveDelay)
 			serve()
 			switch round % 4 {
 			case 1: // a deploy
-				for _, old := range s.Others() {
-					s.Start(1, storage)
-					s.Settle()
-					s.Leave(old)
-					s.Settle()
-				}
+				s.Deploy(storage)
 			case 3: // a crash, after the last charges were copied
 				time.Sleep(time.Second)
 				s.Kill(s.Any())
@@ -108,11 +100,7 @@ func TestAYearOfQuotas(t *testing.T) {
 			time.Sleep(time.Until(midnight) + 10*time.Millisecond) // a bucket that has moved is late by its time on the way
 			audit()
 			serve()
-			var closed sync.WaitGroup
-			for _, r := range s.Others() {
-				closed.Go(func() { s.Leave(r) })
-			}
-			closed.Wait()
+			s.LeaveAtOnce(s.Replicas)
 		}
 		if overQuota == 0 {
 			t.Error("no customer has moved to a plan below the usage")

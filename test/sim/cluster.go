@@ -94,6 +94,13 @@ func (s *Cluster) Start(n int, options ...Option) (started []*Replica) {
 	return started
 }
 
+// StartAnew starts n replicas that find each other, after all former replicas have ended.
+func (s *Cluster) StartAnew(n int, options ...Option) {
+	s.Helper()
+	seeds := []string{s.Host(s.Started+1).Addr() + GossipPort}
+	s.Start(n, append([]Option{func(c *cluster.Config) { c.Seeds = seeds }}, options...)...)
+}
+
 // Add lets replicas receive requests.
 func (s *Cluster) Add(replicas ...*Replica) {
 	s.mu.Lock()
@@ -203,6 +210,26 @@ func (s *Cluster) Leave(r *Replica) {
 	s.Remove(r)
 	if err := r.Close(); err != nil {
 		s.Errorf("%s: Close: %v", r.Name(), err)
+	}
+}
+
+// LeaveAtOnce ends several replicas gracefully, all at the same time.
+func (s *Cluster) LeaveAtOnce(replicas []*Replica) {
+	var closing sync.WaitGroup
+	for _, r := range slices.Clone(replicas) {
+		closing.Go(func() { s.Leave(r) })
+	}
+	closing.Wait()
+}
+
+// Deploy replaces the replicas one at a time. Each leaves once its successor has joined.
+func (s *Cluster) Deploy(options ...Option) {
+	s.Helper()
+	for _, old := range s.Others() {
+		s.Start(1, options...)
+		s.Settle()
+		s.Leave(old)
+		s.Settle()
 	}
 }
 
