@@ -32,7 +32,7 @@ func ExampleNode_Settle() {
 	// settled, left: 8200 <nil>
 }
 
-// All replicas together send at most 50 requests a second to a provider.
+// All replicas together send at most 50 mails a second to a provider.
 func ExampleNode_Wait() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{})
@@ -40,14 +40,20 @@ func ExampleNode_Wait() {
 		panic(err)
 	}
 	defer node.Close()
-	provider := bucket.MustRule("provider", "50/second burst 1")
+	send := func(string) error { return nil } // for example, smtp.SendMail
 
+	provider := bucket.MustRule("provider", "50/second burst 1")
+	deliver := func(mail string) error {
+		if _, err := node.Wait(ctx, provider, "smtp.example.com", 1); err != nil {
+			return err // the mail is unsent, so keep its job
+		}
+		return send(mail)
+	}
 	began := time.Now()
 	for range 6 {
-		if _, err := node.Wait(ctx, provider, "api.example.com", 1); err != nil {
+		if err := deliver("Hello"); err != nil {
 			panic(err)
 		}
-		// send the request
 	}
 	fmt.Println("at least 100 ms:", time.Since(began) >= 100*time.Millisecond)
 	// Output: at least 100 ms: true

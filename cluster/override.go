@@ -51,8 +51,8 @@ var (
 type Override struct {
 	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". ""
 	// stands for all rules: that is the kill switch, whose Change must be "mode off" or "mode
-	// shadow". It spares the calls of package outgoing, concurrency limits, and rules with the
-	// failure policy Deny.
+	// shadow". It spares Node.Wait, the calls of package outgoing, concurrency limits, and rules
+	// with the failure policy Deny.
 	Rule string
 	// Key is the key that the override is for, or "" for all keys. It is the key that the route
 	// counts by: with httpmw.Hashed, the result of the key function. Only its digest is kept.

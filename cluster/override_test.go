@@ -243,7 +243,7 @@ func TestKillSwitchOnlyLetsClientsIn(t *testing.T) {
 		mustOverride(t, n, Override{Change: mode})
 		wantInForce(t, n, api, "ann", "1/hour; "+mode)
 		for _, spared := range []*bucket.Rule{
-			bucket.MustRule("jobs", "1 concurrent"), bucket.MustRule("login", "1/hour; policy deny"), killswitch.Outgoing(api),
+			bucket.MustRule("jobs", "1 concurrent"), bucket.MustRule("login", "1/hour; policy deny"), killswitch.Spared(api),
 		} {
 			wantInForce(t, n, spared, "ann", spared.Text())
 			mustOverride(t, n, Override{Rule: spared.Name(), Change: mode})

@@ -13,7 +13,7 @@ func (l limits) register() limits {
 		if rule == nil || rule.Name() == "" { // the limiter returns an error for the zero Rule
 			return rule
 		}
-		rule = killswitch.Outgoing(rule)
+		rule = killswitch.Spared(rule)
 		catalog.Add(l.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: providerKeySource()})
 		return rule
 	}

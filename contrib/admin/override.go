@@ -91,7 +91,7 @@ func appliesTo(name string, rule *bucket.Rule) bool {
 }
 
 // killSwitchCaveat tells the operator which rules the kill switch doesn't affect.
-const killSwitchCaveat = "It doesn't affect outgoing calls, concurrency limits or rules with policy deny. Switch those rules individually."
+const killSwitchCaveat = "It doesn't affect outgoing calls, callers of Node.Wait, concurrency limits or rules with policy deny. Switch those rules individually."
 
 // killSwitch returns the kill switch that is in force, or nil.
 func (a *admin) killSwitch() *cluster.OverrideInfo {

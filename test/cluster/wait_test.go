@@ -187,7 +187,7 @@ func TestWaitersNoticeChanges(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, rule := s.StartAlone(), bucket.MustRule("provider", "1/hour")
 		for name, change := range map[string]func() error{
-			"all limits are off": func() error { return operator.Change(r.Node, nil, "mode off") },
+			"the rule is off":    func() error { return operator.Change(r.Node, rule, "mode off") },
 			"a higher limit":     func() error { return operator.Change(r.Node, rule, "3/hour") },
 			"the end of a block": func() error { return r.Block(s.Context(), rule, "blocked", 0) },
 		} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,34 +15,6 @@ import (
 
 // These tests follow "Changing a limit" in docs/limits.md: callers of Wait queue for one key under two
 // versions of a limit.
-
-// workers are four goroutines of one replica that call Wait in a loop, without a deadline.
-type workers struct {
-	turns atomic.Int64
-	stop  func()
-}
-
-func startWorkers(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string) *workers {
-	ctx, cancel := context.WithCancel(s.Context())
-	var running sync.WaitGroup
-	w := &workers{stop: func() {
-		cancel()
-		running.Wait()
-	}}
-	for range 4 {
-		running.Go(func() {
-			for ctx.Err() == nil {
-				if _, err := r.Wait(ctx, rule, key, 1); err == nil {
-					w.turns.Add(1)
-				} else if ctx.Err() == nil {
-					s.Errorf("Wait(%v, %q) = %v, want nil", rule, key, err)
-					return
-				}
-			}
-		})
-	}
-	return w
-}
 
 // wantRates measures the turns a second of each group of workers. They may be off by one.
 func wantRates(s *sim.Cluster, when string, want map[*workers]float64) {
@@ -65,9 +36,9 @@ func evenRate(count float64) string { return fmt.Sprint(count, "/second burst 1"
 
 func TestOnlyHigherVersionOfALimitGetsTurns(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		lower := startWorkers(s, s.Replicas[0], bucket.MustRule("api", evenRate(20)), "acme")
+		lower := startWorkers(s, s.Replicas[0], 4, bucket.MustRule("api", evenRate(20)), "acme", 1)
 		defer lower.stop()
-		higher := startWorkers(s, s.Replicas[1], bucket.MustRule("api", evenRate(25)), "acme")
+		higher := startWorkers(s, s.Replicas[1], 4, bucket.MustRule("api", evenRate(25)), "acme", 1)
 		defer higher.stop()
 		wantRates(s, "without an override", map[*workers]float64{lower: 0, higher: 25})
 	})
@@ -111,9 +82,9 @@ func TestOverrideBeforeChangingALimit(t *testing.T) {
 			t.Run(fmt.Sprint(name, " from ", oldRate, " to ", newRate), func(t *testing.T) {
 				sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 					a, b := s.Replicas[0], s.Replicas[1]
-					other := startWorkers(s, a, bucket.MustRule(tt.otherRule, evenRate(otherRate)), "globex")
+					other := startWorkers(s, a, 4, bucket.MustRule(tt.otherRule, evenRate(otherRate)), "globex", 1)
 					defer other.stop()
-					before := startWorkers(s, a, bucket.MustRule(tt.oldRule, evenRate(oldRate)), "acme")
+					before := startWorkers(s, a, 4, bucket.MustRule(tt.oldRule, evenRate(oldRate)), "acme", 1)
 					defer before.stop()
 					time.Sleep(time.Second)
 
@@ -121,7 +92,7 @@ func TestOverrideBeforeChangingALimit(t *testing.T) {
 					if _, err := a.Override(s.Context(), override); err != nil {
 						s.Fatal(err)
 					}
-					after := startWorkers(s, b, bucket.MustRule(tt.newRule, evenRate(newRate)), "acme")
+					after := startWorkers(s, b, 4, bucket.MustRule(tt.newRule, evenRate(newRate)), "acme", 1)
 					defer after.stop()
 					wantRates(s, "during the override", map[*workers]float64{before: newRate / 2, after: newRate / 2, other: otherRate})
 

@@ -33,20 +33,21 @@ type chargeMethod struct {
 	run        func(job)
 	peeksFirst bool // the job has no receipt, and is charged when it ends
 	isFree     bool // the job costs nothing in the end
+	isSpared   bool // the kill switch doesn't apply, so the operator names the rule
 }
 
 func chargeMethods() []chargeMethod {
 	methods := []chargeMethod{
 		{name: "Take", run: calling((*cluster.Node).Take)},
 		{name: "TakeAtMost", run: calling((*cluster.Node).TakeAtMost)},
-		{name: "Wait", run: calling((*cluster.Node).Wait)},
+		{name: "Wait", run: calling((*cluster.Node).Wait), isSpared: true},
 		{name: "the recipe for tokens", run: byRecipeForTokens},
 		{name: "grpcmw Wait", run: throughGRPC([]grpcmw.Option{grpcmw.Cost(jobCost), grpcmw.Wait()}, false)},
 	}
 	for _, o := range costOptions() {
 		methods = append(methods,
-			chargeMethod{"httpmw " + o.name, throughHTTP(o.http, o.isDeniedInside), o.peeksFirst, o.isFree},
-			chargeMethod{"grpcmw " + o.name, throughGRPC(o.grpc, o.isDeniedInside), o.peeksFirst, o.isFree})
+			chargeMethod{"httpmw " + o.name, throughHTTP(o.http, o.isDeniedInside), o.peeksFirst, o.isFree, false},
+			chargeMethod{"grpcmw " + o.name, throughGRPC(o.grpc, o.isDeniedInside), o.peeksFirst, o.isFree, false})
 	}
 	return methods
 }

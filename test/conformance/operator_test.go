@@ -136,6 +136,9 @@ func startStory(c *sim.Cluster, method chargeMethod, limit suspendedRule, a acti
 func (s *story) useKillSwitch() {
 	time.Sleep(actionBegins)
 	o := cluster.Override{Change: "mode " + s.action.mode.String(), Until: s.began.Add(actionEnds), By: "operator"}
+	if s.method.isSpared {
+		o.Rule = s.rule.Name()
+	}
 	if _, err := s.node.Override(s.Context(), o); err != nil {
 		s.Error(err)
 	}

@@ -64,16 +64,10 @@ func (t *Table) Acquire(ctx context.Context, d store.Digest, limit int64) (grant
 // calls. limit is called again each second, under a lock. The errors are bucket.ErrQueueFull and
 // the cause of ctx. remaining and release are the same as for Acquire.
 func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (remaining int64, release func(), err error) {
-	t.mu.Lock()
-	k := t.getOrAddKey(d)
-	if len(k.queue) >= maxQueue {
-		t.mu.Unlock()
-		return 0, func() {}, bucket.ErrQueueFull
+	k, c, err := t.joinQueue(d, limit)
+	if err != nil {
+		return 0, func() {}, err
 	}
-	c := &caller{wantsSlot: true, askedAt: t.Now(), limit: limit, done: make(chan struct{})}
-	k.queue = append(k.queue, c)
-	t.syncCounts(k, false)
-	t.mu.Unlock()
 	select {
 	case <-c.done:
 	case <-ctx.Done():
@@ -82,6 +76,35 @@ func (t *Table) Wait(ctx context.Context, d store.Digest, limit func() int64) (r
 		}
 	}
 	return c.remaining, t.releaseOnce(k), nil
+}
+
+// Enqueue is like Wait, but returns at once. granted is closed when the caller has a slot, which it
+// never gets if the queue was full. Call leave exactly once, to leave the queue or free the slot.
+// leave doesn't wait for the owner.
+func (t *Table) Enqueue(d store.Digest, limit func() int64) (granted <-chan struct{}, leave func()) {
+	k, c, err := t.joinQueue(d, limit)
+	if err != nil {
+		return nil, func() {}
+	}
+	return c.done, func() {
+		if !t.leaveQueue(k, c) {
+			t.freeSlot(k)
+		}
+	}
+}
+
+// joinQueue adds a caller to the queue of a key. The error is bucket.ErrQueueFull.
+func (t *Table) joinQueue(d store.Digest, limit func() int64) (*key, *caller, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	k := t.getOrAddKey(d)
+	if len(k.queue) >= maxQueue {
+		return nil, nil, bucket.ErrQueueFull
+	}
+	c := &caller{wantsSlot: true, askedAt: t.Now(), limit: limit, done: make(chan struct{})}
+	k.queue = append(k.queue, c)
+	t.syncCounts(k, false)
+	return k, c, nil
 }
 
 // leaveQueue removes c from the queue. It returns false if c was already granted a slot.
@@ -113,22 +136,29 @@ func (t *Table) AcquireShare(d store.Digest, share int64) (granted bool, remaini
 	return true, share - k.running, t.releaseOnce(k)
 }
 
-// releaseOnce returns a function that frees one slot of k. Only its first call has an effect.
+// releaseOnce returns a function that frees one slot of k, and waits until the owner knows. Only its
+// first call has an effect.
 func (t *Table) releaseOnce(k *key) func() {
 	return sync.OnceFunc(func() {
-		t.mu.Lock()
-		k.running--
-		if t.hasStopped() { // send nothing; our counts will expire at the owner
-			if k.running == 0 { // delete the key here, since renew no longer runs
-				delete(t.keys[k.digest.Partition()], k.digest)
-			}
-			t.mu.Unlock()
-			return
+		if c := t.freeSlot(k); c != nil {
+			t.awaitAnswer(context.Background(), c)
 		}
-		c := t.syncCounts(k, false)
-		t.mu.Unlock()
-		t.awaitAnswer(context.Background(), c)
 	})
+}
+
+// freeSlot frees one slot of k. It returns the caller that receives the owner's answer, or nil if
+// the replica has stopped.
+func (t *Table) freeSlot(k *key) *caller {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	k.running--
+	if t.hasStopped() { // send nothing; our counts will expire at the owner
+		if k.running == 0 { // delete the key here, since renew no longer runs
+			delete(t.keys[k.digest.Partition()], k.digest)
+		}
+		return nil
+	}
+	return t.syncCounts(k, false)
 }
 
 // awaitAnswer waits for the owner's answer to c. It returns false if ctx ends or Config.Timeout

@@ -1,5 +1,6 @@
 // Package slots counts the requests that run under concurrency limits, such as "2
-// concurrent", over all replicas. Callers can wait for their turn.
+// concurrent", over all replicas. Callers can wait for their turn. The line of Node.Wait is such a
+// queue too, for a single slot.
 //
 //	granted, remaining, release, answered := table.Acquire(ctx, digest, 2)
 //	if granted {

@@ -145,6 +145,10 @@ func TestQueueHasABound(t *testing.T) {
 		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != bucket.ErrQueueFull {
 			t.Errorf("caller %d: Wait() = %v, want ErrQueueFull", maxQueue+1, err)
 		}
+		granted, leave := r.tables[2].Enqueue(key1, fixed(1))
+		if leave(); granted != nil {
+			t.Errorf("caller %d: Enqueue() gives a place, want none", maxQueue+1)
+		}
 		cancel()
 		synctest.Wait()
 		release()

@@ -1,0 +1,107 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/ring"
+)
+
+// hasSlots reports whether any replica knows a running or waiting request, or a place in line.
+func hasSlots(nodes ...*Node) bool {
+	for _, n := range nodes {
+		for p := range ring.Partitions {
+			if len(n.slots.Append(nil, p, n.now())) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// However the callers leave the line, nothing of it remains.
+func TestLineLeavesNothingBehind(t *testing.T) {
+	for _, want := range []error{nil, context.Canceled, context.DeadlineExceeded, bucket.ErrClosed} {
+		simulate(t, 3, func(t *testing.T, nodes []*Node) {
+			time.Sleep(10 * time.Second)
+			synctest.Wait()
+			goroutines := runtime.NumGoroutine()
+			rule, asker := bucket.MustRule("provider", "10/second log"), nodes[2]
+			key := "a"
+			for asker.Locate(rule, key).Assigned == asker.Status().Name {
+				key += "a"
+			}
+			timeout := time.Minute
+			if want == context.DeadlineExceeded {
+				timeout = 3 * time.Second
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			errs := make([]error, 100)
+			var waiting sync.WaitGroup
+			for i := range errs {
+				waiting.Go(func() { _, errs[i] = asker.Wait(ctx, rule, key, 1) })
+			}
+			time.Sleep(1500 * time.Millisecond)
+			if !hasSlots(nodes[:2]...) {
+				t.Errorf("%v: the owner knows no line", want)
+			}
+			switch want {
+			case context.Canceled:
+				cancel()
+			case bucket.ErrClosed:
+				_ = asker.Close()
+				nodes = nodes[:2]
+			}
+			waiting.Wait()
+			if err := errors.Join(errs...); !errors.Is(err, want) {
+				t.Errorf("Wait() = %v, want %v", err, want)
+			}
+			time.Sleep(5 * time.Second) // the counts of slots expire after 3 s
+			synctest.Wait()
+			if more := runtime.NumGoroutine() - goroutines; hasSlots(nodes...) || more > 10 {
+				t.Errorf("%v: slots remain: %t, with %d more goroutines; want neither", want, hasSlots(nodes...), more)
+			}
+		})
+	}
+}
+
+// A call that gets its turn with its first request never lines up, and so sends no further message.
+func TestCallerWithATurnStaysOutOfLine(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, nodes []*Node) {
+		rule := bucket.MustRule("provider", "10/second burst 2")
+		for i := range 8 {
+			if _, err := nodes[i%2].Wait(t.Context(), rule, "a", 1); err != nil || hasSlots(nodes...) {
+				t.Errorf("Wait() = %v, with a line: %t; want nil without a line", err, hasSlots(nodes...))
+			}
+		}
+	})
+}
+
+// BenchmarkWait measures a call that gets its turn at once.
+func BenchmarkWait(b *testing.B) {
+	n, err := Start(b.Context(), Config{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer n.Close()
+	rule := bucket.MustRule("provider", "1000000000/second")
+	withDeadline, cancel := context.WithTimeout(b.Context(), time.Hour)
+	defer cancel()
+	for name, ctx := range map[string]context.Context{"no deadline": b.Context(), "deadline": withDeadline} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := n.Wait(ctx, rule, "a", 1); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

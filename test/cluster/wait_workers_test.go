@@ -1,0 +1,119 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// workers are goroutines of one replica that call Wait in a loop, without a deadline.
+type workers struct {
+	turns atomic.Int64
+	stop  func()
+
+	mu          sync.Mutex
+	longestWait time.Duration // read it after stop
+}
+
+func startWorkers(s *sim.Cluster, r *sim.Replica, count int, rule *bucket.Rule, key string, cost int64) *workers {
+	ctx, cancel := context.WithCancel(s.Context())
+	var running sync.WaitGroup
+	w := &workers{stop: func() {
+		cancel()
+		running.Wait()
+	}}
+	for range count {
+		running.Go(func() {
+			for ctx.Err() == nil {
+				began := time.Now()
+				if _, err := r.Wait(ctx, rule, key, cost); err == nil {
+					w.turns.Add(1)
+				} else if ctx.Err() == nil {
+					s.Errorf("Wait(%v, %q) = %v, want nil", rule, key, err)
+					return
+				}
+				w.mu.Lock()
+				w.longestWait = max(w.longestWait, time.Since(began))
+				w.mu.Unlock()
+				time.Sleep(rand.N(time.Millisecond)) // the work
+			}
+		})
+	}
+	return w
+}
+
+// turnsWithin returns the turns that the workers get in the next period.
+func turnsWithin(period time.Duration, groups ...*workers) (turns int64) {
+	for _, w := range groups {
+		turns -= w.turns.Load()
+	}
+	time.Sleep(period)
+	for _, w := range groups {
+		turns += w.turns.Load()
+	}
+	return turns
+}
+
+// keepTaking takes a token at each interval, until stop is called.
+func keepTaking(r *sim.Replica, rule *bucket.Rule, key string, interval time.Duration) (stop func()) {
+	stopped := make(chan struct{})
+	go func() {
+		for {
+			r.MustTake(rule, key, 1)
+			select {
+			case <-stopped:
+				return
+			case <-time.After(interval):
+			}
+		}
+	}()
+	return func() { stopped <- struct{}{} }
+}
+
+// offer starts calls at equal intervals, on each replica in turn, and waits until all have returned.
+// It returns how many have missed their deadline or were refused because of it.
+func offer(s *sim.Cluster, calls int, interval, timeout time.Duration, call func(context.Context, *sim.Replica) error) (failed int64) {
+	var running sync.WaitGroup
+	var count atomic.Int64
+	for i := range calls {
+		running.Go(func() {
+			ctx, cancel := context.WithTimeout(s.Context(), timeout)
+			defer cancel()
+			if err := call(ctx, s.Replicas[i%len(s.Replicas)]); errors.Is(err, context.DeadlineExceeded) {
+				count.Add(1)
+			} else if err != nil {
+				s.Errorf("call %d: %v", i, err)
+			}
+		})
+		time.Sleep(interval)
+	}
+	running.Wait()
+	return count.Load()
+}
+
+// waitingFor returns a call for offer that waits for one token.
+func waitingFor(rule *bucket.Rule, key string) func(context.Context, *sim.Replica) error {
+	return func(ctx context.Context, r *sim.Replica) error {
+		_, err := r.Wait(ctx, rule, key, 1)
+		return err
+	}
+}
+
+// countedAs returns the decisions with an outcome in the metrics of all replicas.
+func countedAs(s *sim.Cluster, outcome cluster.Outcome) (count int64) {
+	for _, r := range s.Replicas {
+		for _, d := range r.Metrics().Decisions {
+			if d.Outcome == outcome {
+				count += d.Count
+			}
+		}
+	}
+	return count
+}
