@@ -187,6 +187,7 @@ func TestTransportErrors(t *testing.T) {
 			text      string
 		}{
 			{&outgoing.Transport{MaxTries: -1}, nil, "Limiter is nil; set it to a *cluster.Node\nRule is nil; set it to a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nMaxTries is -1"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Timeout: -1}, nil, "Timeout is -1ns"},
 			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "MaxPause is -1ns"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; it must not be negative"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Key: func(r *http.Request) string { return r.Header.Get("Authorization") }}, nil, "empty key; it can't see headers that Base adds"},

@@ -1,9 +1,9 @@
 package outgoing
 
 import (
+	"context"
 	"errors"
 	"net"
-	"net/http"
 	"net/http/httptrace"
 	"sync/atomic"
 )
@@ -12,12 +12,12 @@ import (
 // always show that: a timeout looks the same while connecting and while the provider works.
 type connectionTrace struct{ connRequested, connObtained atomic.Bool }
 
-// attach returns a copy of r that reports to t.
-func (t *connectionTrace) attach(r *http.Request) *http.Request {
-	return r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
+// attach returns a context whose request reports to t.
+func (t *connectionTrace) attach(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { t.connRequested.Store(true) },
 		GotConn: func(httptrace.GotConnInfo) { t.connObtained.Store(true) },
-	}))
+	})
 }
 
 // outcome returns the outcome of a request that has failed with err.

@@ -178,8 +178,7 @@ func (b Bucket) Merge(other Bucket, t Time) Bucket {
 // isAtLeastAsLoose reports whether p has at least the capacity and the rate of q, and can have a
 // debt.
 func (p *Part) isAtLeastAsLoose(q *Part) bool {
-	rate := func(s Spec) float64 { return float64(s.Count) / float64(s.Per) }
-	return p.CanOwe() && p.Spec.Burst >= q.Spec.Burst && rate(p.Spec) >= rate(q.Spec)
+	return p.CanOwe() && p.Spec.Burst >= q.Spec.Burst && !q.IsFasterThan(p)
 }
 
 // IsAtLeastAsLoose reports whether r has the same limits as former, each with at least the former

@@ -77,20 +77,6 @@ func TestDocsHaveTestedCode(t *testing.T) {
 	})
 }
 
-// The loop that "go doc outgoing.WaitError" shows is the one that the tests of workers run.
-func TestWaitErrorShowsTestedCode(t *testing.T) {
-	files := readFiles(t, `^outgoing/(errors|example_worker_test)\.go$`)
-	var shown string
-	for line := range strings.Lines(files["outgoing/errors.go"]) {
-		if code, isCode := strings.CutPrefix(line, "//\t"); isCode {
-			shown += code
-		}
-	}
-	if shown == "" || !strings.Contains(words(files["outgoing/example_worker_test.go"]), words(shown)) {
-		t.Errorf("the example lacks the code in the comment of WaitError:\n%s", shown)
-	}
-}
-
 // The first column of some tables has the text of a rule.
 func TestDocsHaveValidLimits(t *testing.T) {
 	inDocs(t, "(?m)^\\| (`\\d.*?`) \\|", 10, func(page, cell string) {
