@@ -14,7 +14,7 @@ const Never = time.Duration(math.MaxInt64)
 type Decision struct {
 	// Allowed reports whether the request may proceed. If so, all limits of the rule were charged.
 	// A denied request charges no limit. A denial by a limit takes 1 token from each penalty of the
-	// rule.
+	// rule. Under a LeakyBucket, an allowed request must first sleep for Delay.
 	Allowed bool
 	// Degraded reports whether the decision was made without the key's owner. Either the standby
 	// decided from its copy, or the FailurePolicy of the rule decided.
@@ -62,7 +62,7 @@ type Decision struct {
 type Charge struct {
 	Rule   *Rule
 	Key    string
-	Tokens int64 // usually 1; 0 charges nothing
+	Tokens int64 // at least 1, and usually 1
 }
 
 // Decisions is the result of Limiter.TakeAll: one Decision for each Charge, in the same order.

@@ -6,8 +6,8 @@ import "errors"
 var (
 	// ErrNilRule is returned when the rule is nil or the zero Rule.
 	ErrNilRule = errors.New("bucket: rule is nil or empty; create one with bucket.NewRule")
-	// ErrBadCost is returned when the number of tokens is negative.
-	ErrBadCost = errors.New("bucket: tokens must be at least 0")
+	// ErrBadCost is returned when the number of tokens is negative, or 0 in a Charge.
+	ErrBadCost = errors.New("bucket: invalid cost")
 	// ErrNotRateLimit is returned when a method for tokens, such as Take, was given a concurrency
 	// limit.
 	ErrNotRateLimit = errors.New("bucket: rule is a concurrency limit; use Acquire")

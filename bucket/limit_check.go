@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/shoal-dev/shoal/internal/limit"
 )
@@ -11,7 +12,7 @@ import (
 // problems explains each wrong field of the limit, with a remedy. Package limit decides whether a
 // limit is valid, but its errors are for programmers.
 func (l Limit) problems() (problems []string) {
-	if _, err := limit.New(l.spec()); err == nil && !l.isWindowWithBurst() {
+	if _, err := limit.New(l.spec()); err == nil && !l.isWindowWithBurst() && !l.hasShortPeriod() {
 		return nil
 	}
 	check := func(ok bool, format string, args ...any) {
@@ -25,7 +26,7 @@ func (l Limit) problems() (problems []string) {
 		check(l == Limit{Name: l.Name, Algorithm: Concurrent, Count: l.Count}, "a Concurrent limit has no period; leave the fields Per, Burst, Aligned, Calendar, FirstDay and Zone unset")
 		return problems
 	}
-	check(l.Per > 0, "field Per is %v; it must be positive", l.Per)
+	check(!l.hasShortPeriod(), "field Per is %v; it must be at least %v, and needs a unit, as in 60 * time.Second", l.Per, minPeriod)
 	check(l.Burst >= 0, "field Burst is %d; it must be at least 1, or 0 for Count", l.Burst)
 	check(l.Burst <= 0 || l.Burst == l.Count || l.Algorithm.isBucket(), "field Burst is %d; a %v window has no separate burst, so set it to 0", l.Burst, l.Algorithm)
 	check(l.Count <= math.MaxUint32 || l.Algorithm != SlidingWindow, "field Count is %d; a SlidingWindow can count only up to %d", l.Count, uint32(math.MaxUint32))
@@ -48,6 +49,12 @@ func (l Limit) problems() (problems []string) {
 // isWindowWithBurst reports whether l is a window whose capacity exceeds its Count. Users can't
 // create such a limit; package limit accepts it only for the buckets of a lowered limit.
 func (l Limit) isWindowWithBurst() bool { return !l.Algorithm.isBucket() && l.Capacity() > l.Count }
+
+// minPeriod is the shortest period of a limit. A shorter one is most likely a number without a unit,
+// such as Per: 60, which would limit nothing.
+const minPeriod = time.Millisecond
+
+func (l Limit) hasShortPeriod() bool { return l.Algorithm != Concurrent && l.Per < minPeriod }
 
 // isZone reports whether this machine knows the time zone.
 func isZone(name string) bool {

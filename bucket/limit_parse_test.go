@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"cmp"
 	"errors"
 	"math/big"
 	"regexp"
@@ -31,7 +32,6 @@ func TestParseLimits(t *testing.T) {
 		"2 per 2 months":                      {per(2, 2*month)},
 		"1 per 292 years":                     {per(1, 292*year)},
 		"0/second":                            {per(0, s)},
-		"1/0 second":                          {per(1, s)},
 		"007/second":                          {per(7, s)},
 		"9223372036854775807/second":          {per(1<<63-1, s)},
 		"10/1s":                               {per(10, s)},
@@ -90,7 +90,9 @@ func TestParseLimitsErrors(t *testing.T) {
 		{"1/second,", 9, count}, {"1/second;;2/minute", 9, count}, {",1/second", 0, count}, {"login: 5/second", 0, "pass the rule's name"},
 		{"10", 2, slash}, {"10 ", 3, slash}, {"1.5/minute", 1, slash}, {"10 minute", 3, slash}, {"1 000/minute", 2, slash}, {"10\xa0/minute", 2, slash},
 		{"10/", 3, unit + ", not the end"}, {"1//second", 2, unit}, {"1 per per second", 6, unit}, {"1/-2 second", 2, unit},
-		{"1/2 2 second", 4, unit}, {"1/2.5 second", 3, unit}, {"1/ſecond", 2, unit}, {"1/fortnight", 2, unit + `, not "fortnight"`}, {"5/-1s", 2, unit}, {"5/0s", 3, unit},
+		{"1/2 2 second", 4, unit}, {"1/2.5 second", 3, unit}, {"1/ſecond", 2, unit}, {"1/fortnight", 2, unit + `, not "fortnight"`}, {"5/-1s", 2, unit},
+		{"5/0s", 2, "the period is 0"}, {"1000 per 0 seconds", 9, "the period is 0"}, {"1/00 day", 2, "the period is 0"},
+		{"5/60ns", 2, "the period is shorter than 1ms"}, {"5 per 999µs", 6, "the period is shorter than 1ms"},
 
 		{"10/s", 3, "; write 10/second"}, {"10/m", 3, "; write 10/minute"}, {"10/min", 3, "; write 10/minute"}, {"10/h", 3, "; write 10/hour"},
 		{"10/d", 3, "; write 10/day"}, {"10/mo", 3, "; write 10/month"}, {"1/day; 10 per 5 sec", 16, "; write 10 per 5 second"},
@@ -148,7 +150,7 @@ var (
 	moreThanFlask = regexp.MustCompile(`(?i)token|leaky|fixed|sliding|log|aligned|burst|calendar|from|in|concurrent|week|[0-9.][nuµμm]?[smh]`)
 )
 
-// parseAsPython parses a text as the package limits does.
+// parseAsPython parses a text as the package limits does, except that it refuses a period of 0.
 func parseAsPython(s string) (limits []bucket.Limit, ok bool) {
 	if !pythonLimits.MatchString(s) {
 		return nil, false
@@ -159,12 +161,9 @@ func parseAsPython(s string) (limits []bucket.Limit, ok bool) {
 			"second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": 24 * time.Hour, "month": 30 * 24 * time.Hour, "year": 12 * 30 * 24 * time.Hour,
 		}[strings.TrimSuffix(strings.ToLower(m[3]), "s")]
 		count, _ := new(big.Int).SetString(m[1], 10)
-		period, _ := new(big.Int).SetString("0"+m[2], 10)
-		if period.Sign() == 0 {
-			period.SetInt64(1)
-		}
+		period, _ := new(big.Int).SetString(cmp.Or(m[2], "1"), 10)
 		period.Mul(period, big.NewInt(int64(unit)))
-		if unit == 0 || !count.IsInt64() || !period.IsInt64() {
+		if period.Sign() == 0 || !count.IsInt64() || !period.IsInt64() {
 			return nil, false
 		}
 		limits = append(limits, per(count.Int64(), time.Duration(period.Int64())))

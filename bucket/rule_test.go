@@ -25,7 +25,7 @@ func TestNewRuleErrors(t *testing.T) {
 		limits   []bucket.Limit
 		problems []string // none: the rule is valid
 	}{
-		"eight limits":             {"r", []bucket.Limit{per(1, 1), per(1, 2), per(1, 3), per(1, 4), per(1, 5), per(1, 6), per(1, 7), good}, nil},
+		"eight limits":             {"r", []bucket.Limit{per(1, 1e6), per(1, 2e6), per(1, 3e6), per(1, 4e6), per(1, 5e6), per(1, 6e6), per(1, 7e6), good}, nil},
 		"names of rules":           {"\x00\xff" + long[:254], []bucket.Limit{good}, nil},
 		"names of limits":          {"r", []bucket.Limit{named("a"), named("A"), good, named(" ~"), named(long[:64])}, nil},
 		"the slowest buckets":      {"r", []bucket.Limit{burst(1, 0, 1<<62), burst(2, 4, 1<<61), burst(math.MaxInt64, math.MaxInt64, 1<<62-1)}, nil},
@@ -36,8 +36,10 @@ func TestNewRuleErrors(t *testing.T) {
 		"nine limits":              {"r", slices.Repeat([]bucket.Limit{good}, 9), []string{"9 limits; a rule must have 1 to 8"}},
 		"a name twice":             {"r", []bucket.Limit{good, named("x"), good, named("x")}, []string{`limits 2 and 4 are both named "x"`}},
 		"names for no HTTP header": {"r", []bucket.Limit{named("a\nb"), named("ü"), named(long[:65])}, []string{"limit 1: field Name", "limit 2: field Name", "limit 3: field Name"}},
-		"buckets that are too slow": {"r", []bucket.Limit{burst(1, 0, 1<<62+1), burst(2, 4, 1<<61+1), burst(1, math.MaxInt64, 1)},
-			[]string{"limit 1: 1 per ", "limit 2: 2 per", "limit 3: 1 per 1ns with a capacity of 9223372036854775807 needs more than 146 years"}},
+		"buckets that are too slow": {"r", []bucket.Limit{burst(1, 0, 1<<62+1), burst(2, 4, 1<<61+1), burst(1, math.MaxInt64, 1e6)},
+			[]string{"limit 1: 1 per ", "limit 2: 2 per", "limit 3: 1 per 1ms with a capacity of 9223372036854775807 needs more than 146 years"}},
+		"periods without a unit": {"r", []bucket.Limit{{Count: 5, Per: 60}, {Count: 5, Per: time.Millisecond - 1, Algorithm: bucket.FixedWindow}},
+			[]string{"limit 1: field Per is 60ns; it must be at least 1ms, and needs a unit", "limit 2: field Per is 999.999µs"}},
 		"windows": {"r", []bucket.Limit{
 			{Algorithm: bucket.FixedWindow, Count: 5, Per: time.Hour, Burst: 6},
 			{Algorithm: bucket.SlidingWindow, Count: 1 << 32, Per: time.Hour},

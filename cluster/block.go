@@ -16,6 +16,9 @@ const maxBlockDuration = 366 * 24 * time.Hour
 // Reset. Tokens are neither charged nor refunded. Requests that wait for their turn wait for the
 // end of the block. Under a rule with slack, the other replicas may still admit up to the slack.
 //
+// Pass the key that the route counts by, or nobody is blocked. The middleware counts an IPv6 address
+// by its /64, and Hashed and Bearer count by a hash, so get the key from the route's key function.
+//
 // Block is meant for programs, and scales to many keys, but its blocks can't be listed. Operators
 // block a key with an Override.
 //

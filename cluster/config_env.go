@@ -19,8 +19,8 @@ import (
 )
 
 // ConfigFromEnv returns the configuration that the environment describes, so that the same program
-// runs on a laptop and in a cluster. Without any variable the result is the zero Config: a
-// standalone replica. An empty variable counts as not set.
+// runs on a laptop and in a cluster. Without SHOAL_BIND the replica is standalone, and [Start] warns
+// that it counts alone. An empty variable counts as not set.
 //
 //	variable                   field              example
 //	SHOAL_NAME                 Name               api-0
@@ -48,7 +48,7 @@ import (
 // variable that begins with SHOAL_ gets a warning in [slog.Default], unless Kubernetes sets it for
 // a Service.
 func ConfigFromEnv() (Config, error) {
-	var c Config
+	c := Config{isFromEnv: true}
 	env := environment{known: map[string]bool{}}
 	readVariable(&env, "SHOAL_NAME", &c.Name, parseText)
 	readVariable(&env, "SHOAL_CLUSTER", &c.Cluster, parseText)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log"
 	"log/slog"
@@ -12,7 +13,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 const (
@@ -77,7 +81,7 @@ func TestEveryPlainFieldHasAVariable(t *testing.T) {
 			t.Errorf("ConfigFromEnv() with %s = %v, want no error", variable, err)
 		}
 		for other, value := range reflect.ValueOf(c).Fields() {
-			if isSet := !value.IsZero(); isSet != (other.Name == field.Name) {
+			if isSet := !value.IsZero(); other.IsExported() && isSet != (other.Name == field.Name) {
 				t.Errorf("with %s, Config.%s is %v", variable, other.Name, value)
 			}
 		}
@@ -108,6 +112,7 @@ func TestConfigFromEnv(t *testing.T) {
 		{[]string{"SHOAL_BIND=:7946"}, Config{Bind: ":7946"}}, // the program may add the secret
 	} {
 		setEnv(t, tt.env...)
+		tt.want.isFromEnv = true
 		if got, err := ConfigFromEnv(); err != nil || !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("ConfigFromEnv() with %q = %v, %v; want %v", tt.env, got, err, tt.want)
 		}
@@ -192,5 +197,46 @@ func TestUnknownVariables(t *testing.T) {
 		if strings.Contains(text.String(), name) != warns || strings.Contains(text.String(), envSecret) {
 			t.Errorf("ConfigFromEnv() with %s logged %q; want a warning: %t, and no secret", variable, text, warns)
 		}
+	}
+}
+
+// A replica that can't look for others says so once, unless its program has asked for that.
+func TestReplicaWithoutSeedsWarns(t *testing.T) {
+	fromEnv := func(variables ...string) Config {
+		setEnv(t, variables...)
+		c, err := ConfigFromEnv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	completed := fromEnv()
+	completed.Bind, completed.Seeds = "127.0.0.1:0", []string{"127.0.0.1:1"}
+	for name, tt := range map[string]struct {
+		config Config
+		remedy string // "" for no warning
+	}{
+		"no variable":               {fromEnv(), "set SHOAL_BIND"},
+		"empty seeds":               {fromEnv("SHOAL_BIND=127.0.0.1:0", "SHOAL_SEEDS="), "set Seeds"},
+		"only Bind":                 {Config{Bind: "127.0.0.1:0"}, "set Seeds"},
+		"the zero Config":           {Config{}, ""},
+		"fields that are set later": {completed, ""},
+		"Discover":                  {Config{Bind: "127.0.0.1:0", Discover: func(context.Context) ([]string, error) { return nil, nil }}, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			t.Cleanup(simnet.Drain)
+			var log strings.Builder
+			tt.config.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			tt.config.Network = simnet.New(simnet.Options{Seed: 1}).Host("127.0.0.1")
+			n := start(t, tt.config)
+			if tt.remedy != "" {
+				time.Sleep(time.Minute)
+			}
+			_ = n.Close()
+			warnings := strings.Count(log.String(), "found no other replica, so this replica counts alone")
+			if warnings != min(1, len(tt.remedy)) || !strings.Contains(log.String(), tt.remedy) {
+				t.Errorf("%s: logged %q, want one warning only if it says %q", name, &log, tt.remedy)
+			}
+		})
 	}
 }

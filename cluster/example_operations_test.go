@@ -45,7 +45,7 @@ func ExampleNode_Wait() {
 	provider := bucket.MustRule("provider", "50/second burst 1")
 	deliver := func(mail string) error {
 		if _, err := node.Wait(ctx, provider, "smtp.example.com", 1); err != nil {
-			return err // the mail is unsent, so keep its job
+			return err
 		}
 		return send(mail)
 	}

@@ -184,7 +184,7 @@ func newResolver(rule *bucket.Rule, all *overridesByRule) *resolver {
 
 func (r *resolver) applyKillSwitch(rule *bucket.Rule) *bucket.Rule {
 	for _, o := range r.killSwitches {
-		rule, _ = applyChange(rule, changeOf(o))
+		rule = applyChange(rule, changeOf(o))
 	}
 	return rule
 }
@@ -195,7 +195,7 @@ func (r *resolver) resolveCached(v resolverCacheKey) resolvedRule {
 	}
 	result := r.forAllKeys
 	for _, change := range v.exception.Changes() {
-		result.rule, _ = applyChange(result.rule, change)
+		result.rule = applyChange(result.rule, change)
 	}
 	for _, o := range r.byKey[v.key] {
 		result = result.withOverride(o)
@@ -206,12 +206,10 @@ func (r *resolver) resolveCached(v resolverCacheKey) resolvedRule {
 	return result
 }
 
-// withOverride returns r with o applied. An override that is incompatible with the rule is ignored.
+// withOverride returns r with o applied. A change that doesn't fit the rule is ignored, but its
+// block still applies.
 func (r resolvedRule) withOverride(o *pb.Override) resolvedRule {
-	changed, fits := applyChange(r.rule, changeOf(o))
-	if !fits {
-		return r
-	}
+	changed := applyChange(r.rule, changeOf(o))
 	if o.Block {
 		r.blockedUntil = max(r.blockedUntil, o.Until)
 	}
@@ -233,14 +231,13 @@ func isStricter(changed, former *bucket.Rule) bool {
 	return changed.Mode() == bucket.Enforce && former.Mode() != bucket.Enforce
 }
 
-// applyChange returns the changed rule, or the original rule and false if the change is
-// incompatible.
-func applyChange(rule *bucket.Rule, change bucket.Change) (_ *bucket.Rule, fits bool) {
+// applyChange returns the changed rule, or the original rule if the change doesn't fit.
+func applyChange(rule *bucket.Rule, change bucket.Change) *bucket.Rule {
 	changed, err := rule.Apply(change)
 	if err != nil {
-		return rule, false
+		return rule
 	}
-	return changed, true
+	return changed
 }
 
 // decodeDigest reverses encodeDigest. Malformed input yields a digest that matches no key.

@@ -92,7 +92,7 @@ func TestOnlyEnforcedRulesWaitAtTheGate(t *testing.T) {
 				simulate(t, 1, func(t *testing.T, nodes []*Node) {
 					n, rule := nodes[0], bucket.MustRule("api", "10/month calendar; mode "+tt.mode)
 					if tt.killSwitch != "" {
-						if _, err := n.Override(t.Context(), Override{Change: tt.killSwitch, Until: time.Now().Add(time.Hour), By: "test"}); err != nil {
+						if _, err := n.Override(t.Context(), Override{AllRules: true, Change: tt.killSwitch, Until: time.Now().Add(time.Hour), By: "test"}); err != nil {
 							t.Fatal(err)
 						}
 					}

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/overrides"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/pb"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -46,17 +47,22 @@ var (
 // The mode, a block and each limit are resolved separately. The order of precedence, from highest
 // to lowest, is: an override for all rules, one for the key under its plan, one for the key, an
 // exception in the rules file, an override for the plan, and one for the rule name. At the same
-// level, the later override wins. While an override doesn't fit a replica's rule, it has no effect
-// there; to find that out, try bucket.Rule.Apply.
+// level, the later override wins. While the Change doesn't fit a replica's rule, it has no effect
+// there, but a Block still applies; to find that out, try bucket.Rule.Apply.
 type Override struct {
-	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". ""
-	// stands for all rules: that is the kill switch, whose Change must be "mode off" or "mode
-	// shadow". It spares Node.Wait, the calls of package outgoing, concurrency limits, and rules
-	// with the failure policy Deny.
+	// Rule is the name of a rule, which includes its plans, or one plan such as "api@gold". It is
+	// required, unless AllRules is set.
 	Rule string
-	// Key is the key that the override is for, or "" for all keys. It is the key that the route
-	// counts by: with httpmw.Hashed, the result of the key function. Only its digest is kept.
+	// Key is the key that the override is for. It is the key that the route counts by: with
+	// httpmw.Hashed, the result of the key function. Only its digest is kept. It is required, unless
+	// AllKeys or AllRules is set.
 	Key string
+	// AllKeys changes the rule for all keys. Key must be empty.
+	AllKeys bool
+	// AllRules is the kill switch, for all rules and their keys. Rule and Key must be empty, and
+	// Change must be "mode off" or "mode shadow". The switch spares Node.Wait, the calls of package
+	// outgoing, concurrency limits, and rules with the failure policy Deny.
+	AllRules bool
 	// Change has a mode, new numbers for limits of the rule, or both; see bucket.ParseChange. It
 	// has at most 512 bytes, and is "" for a block alone.
 	Change string
@@ -83,7 +89,8 @@ type OverrideResult struct {
 // in [Override].
 type OverrideInfo struct {
 	// ID is the argument for Node.EndOverride.
-	ID   string
+	ID string
+	// Rule is the name of the rule or plan, or "" for the kill switch.
 	Rule string
 	// Digest is the digest of the key, as in Location, or "" for all keys.
 	Digest   string
@@ -106,8 +113,9 @@ type OverrideInfo struct {
 // until ctx ends, or for 2 s. The result says how many replicas have it, including this one.
 // The others get it as soon as they can be reached, and so do replicas that join later.
 //
-// An unknown rule, or a limit with a period that the rule lacks, is not an error and has no effect.
-// Use InForce to check the result.
+// The node knows the rules of httpmw, grpcmw and outgoing, except those of RuleBy. For such a rule,
+// a Change that fits none of its plans is an error. For any other rule it has no effect, and
+// neither has a misspelled name. Use InForce to check the result.
 //
 // The errors are bucket.ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The
 // kill switch never fails with ErrTooManyOverrides.
@@ -115,7 +123,7 @@ func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error)
 	if n.life.phase().hasStopped() {
 		return OverrideResult{}, bucket.ErrClosed
 	}
-	change, err := o.check(n.clock.Wall())
+	change, err := o.check(n.clock.Wall(), n.knownRules(o.Rule))
 	if err != nil {
 		return OverrideResult{}, err
 	}
@@ -174,10 +182,10 @@ func (n *Node) Overrides() (all []OverrideInfo) {
 	return all
 }
 
-// check validates a new override and returns its parsed Change. The error lists every invalid
-// field.
-func (o Override) check(now time.Time) (change bucket.Change, err error) {
-	var errs []error
+// check validates a new override and returns its parsed Change. known are the rules that o names,
+// as far as the node knows them. The error lists every invalid field.
+func (o Override) check(now time.Time, known []*bucket.Rule) (change bucket.Change, err error) {
+	errs := []error{o.checkScope()}
 	require := func(ok bool, format string, args ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf(format, args...))
@@ -187,12 +195,11 @@ func (o Override) check(now time.Time) (change bucket.Change, err error) {
 		change, err = bucket.ParseChange(o.Change)
 		require(err == nil, "field Change needs limits or a mode, unless Block is set: %w", err)
 		require(len(change.String()) <= maxChangeBytes, "field Change has more than %d bytes", maxChangeBytes)
+		errs = append(errs, checkFit(change, known))
 	}
-	if o.Rule == "" {
-		isKillSwitch := o.Key == "" && len(change.Limits) == 0 && change.Mode != bucket.Enforce
-		require(isKillSwitch || err != nil, `field Rule is empty, which means all rules; in that case Change must be "mode off" or "mode shadow"`)
-	} else {
-		require(placeholderRule(o.Rule) != nil, "field Rule is not a valid rule or plan name, such as api or api@gold")
+	if o.AllRules && err == nil {
+		onlySuspends := len(change.Limits) == 0 && change.Mode != bucket.Enforce
+		require(onlySuspends, `field AllRules is the kill switch, so Change must be "mode off" or "mode shadow"`)
 	}
 	require(!o.Block || o.Key != "", "field Block needs a Key; to deny all keys, change a limit to 0")
 	require(o.Until.After(now) && !o.Until.After(now.Add(MaxOverride)), "field Until must be in the future, and at most 90 days away, not %s", o.Until.Format(time.RFC3339))
@@ -201,6 +208,55 @@ func (o Override) check(now time.Time) (change bucket.Change, err error) {
 		return change, fmt.Errorf("cluster: override: %w", err)
 	}
 	return change, nil
+}
+
+// checkScope validates the fields that say to whom an override applies. An empty string may come
+// from an unset variable, so it never stands for all keys or rules.
+func (o Override) checkScope() error {
+	var errs []error
+	switch {
+	case o.AllRules && o.Rule != "":
+		errs = append(errs, errors.New("fields AllRules and Rule are both set; for all keys of one rule, set AllKeys instead"))
+	case o.AllRules:
+	case o.Rule == "":
+		errs = append(errs, errors.New("field Rule is empty; name a rule, or set AllRules for the kill switch"))
+	case placeholderRule(o.Rule) == nil:
+		errs = append(errs, errors.New("field Rule is not a valid rule or plan name, such as api or api@gold"))
+	}
+	isForAllKeys := o.AllKeys || o.AllRules
+	switch {
+	case isForAllKeys && o.Key != "":
+		errs = append(errs, errors.New("field Key is set, but AllKeys or AllRules means all keys; choose one"))
+	case !isForAllKeys && o.Key == "":
+		errs = append(errs, errors.New("field Key is empty; name a key, or set AllKeys to change the rule for everybody"))
+	}
+	return errors.Join(errs...)
+}
+
+// knownRules returns the rules in the catalog that have a name, or are the plan with that name.
+func (n *Node) knownRules(name string) (rules []*bucket.Rule) {
+	for _, e := range catalog.List(n) {
+		if e.Rule == nil { // RuleBy chooses the rule for each request
+			continue
+		}
+		if e.Rule.Name() == name || e.Rule.FullName() == name {
+			rules = append(rules, e.Rule)
+		}
+	}
+	return rules
+}
+
+// checkFit returns an error if there are rules, and a change fits none of them.
+func checkFit(change bucket.Change, rules []*bucket.Rule) error {
+	var misfit error
+	for _, rule := range rules {
+		_, err := rule.Apply(change)
+		if err == nil {
+			return nil
+		}
+		misfit = fmt.Errorf("field Change would have no effect: %w; if it is for another plan, name that plan in Rule", err)
+	}
+	return misfit
 }
 
 func checkAuthor(by string) error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/killswitch"
 	"github.com/shoal-dev/shoal/internal/spent"
@@ -19,7 +20,7 @@ import (
 func override(n *Node, rule *bucket.Rule, change string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_, err := n.Override(ctx, Override{Rule: rule.FullName(), Change: change, Until: time.Now().Add(time.Hour), By: "alice"})
+	_, err := n.Override(ctx, Override{Rule: rule.FullName(), AllKeys: true, Change: change, Until: time.Now().Add(time.Hour), By: "alice"})
 	return err
 }
 
@@ -47,7 +48,7 @@ func wantInForce(t *testing.T, n *Node, rule *bucket.Rule, key, want string) {
 // In every combination and in both orders, the strongest source of the mode and of each limit
 // applies.
 func TestStrongestOverrideCounts(t *testing.T) {
-	scopes := []Override{{Rule: "api"}, {Rule: "api@gold"}, {}, {Rule: "api", Key: "acme"}, {Rule: "api@gold", Key: "acme"}} // the third is an exception
+	scopes := []Override{{Rule: "api", AllKeys: true}, {Rule: "api@gold", AllKeys: true}, {}, {Rule: "api", Key: "acme"}, {Rule: "api@gold", Key: "acme"}} // the third is an exception
 	for chosen := range 2 << len(scopes) {
 		n, rule := start(t, Config{}), bucket.MustRule("api@gold", "1/second; 1/hour; 1/day")
 		hourly, daily, isReversed := 1, 1, chosen>>len(scopes) == 1
@@ -74,7 +75,7 @@ func TestStrongestOverrideCounts(t *testing.T) {
 		wantInForce(t, n, rule, "acme", want)
 		wantInForce(t, n, rule, spent.Key("acme"), want)
 		wantInForce(t, n, rule.LowPriority(10), "acme", want+"; low priority 10%")
-		mustOverride(t, n, Override{Change: "mode off"})
+		mustOverride(t, n, Override{AllRules: true, Change: "mode off"})
 		mustOverride(t, n, Override{Rule: "api@gold", Key: "acme", Change: "mode enforce"})
 		wantInForce(t, n, rule, "acme", want+"; mode off")
 	}
@@ -82,11 +83,13 @@ func TestStrongestOverrideCounts(t *testing.T) {
 
 func TestOverrideLeavesOthersAlone(t *testing.T) {
 	n, free, gold := start(t, Config{}), bucket.MustRule("api@free", "1/hour"), bucket.MustRule("api@gold", "5/hour; 9/day")
-	mustOverride(t, n, Override{Rule: "api@gold", Change: "6/hour"})
+	mustOverride(t, n, Override{Rule: "api@gold", AllKeys: true, Change: "6/hour"})
 	mustOverride(t, n, Override{Rule: "api", Key: "acme", Change: "2/hour; 99/day", Block: true}) // it fits only gold
 	wantInForce(t, n, gold, "bob", "6/hour; 9/day")
 	wantInForce(t, n, gold, "acme", "2/hour; 99/day")
-	take(t, n, free, "acme", 1, true, 0)
+	wantInForce(t, n, free, "acme", "1/hour")
+	take(t, n, free, "bob", 1, true, 0)
+	take(t, n, free, "acme", 1, false, 0) // the block applies under every plan
 	other := bucket.MustRule("other", "5/hour")
 	if n.InForce(other, "acme") != other || testing.AllocsPerRun(10, func() { n.InForce(gold, "acme") }) > 0 {
 		t.Error("another rule has changed, or InForce allocates")
@@ -147,10 +150,10 @@ func TestReplacedOverrideStaysEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, rule := start(t, Config{}), bucket.MustRule("api", "1/hour")
 		month := time.Now().Add(bucket.Month)
-		mustOverride(t, n, Override{Rule: "api", Change: "mode shadow", Until: month})
-		mustOverride(t, n, Override{Rule: "api", Change: "2/hour", Until: month})
-		mustOverride(t, n, Override{Rule: "api", Change: "3/hour"})
-		incompatible := mustOverride(t, n, Override{Rule: "api", Change: "4/hour; 5/day; mode off"})
+		mustOverride(t, n, Override{Rule: "api", AllKeys: true, Change: "mode shadow", Until: month})
+		mustOverride(t, n, Override{Rule: "api", AllKeys: true, Change: "2/hour", Until: month})
+		mustOverride(t, n, Override{Rule: "api", AllKeys: true, Change: "3/hour"})
+		incompatible := mustOverride(t, n, Override{Rule: "api", AllKeys: true, Change: "4/hour; 5/day; mode off"})
 		wantInForce(t, n, rule, "", "3/hour; mode shadow")
 		_, _ = n.EndOverride(t.Context(), incompatible, "bob")
 		time.Sleep(bucket.Day)
@@ -167,18 +170,33 @@ func TestReplacedOverrideStaysEnded(t *testing.T) {
 
 func TestInvalidOverrides(t *testing.T) {
 	n, soon := start(t, Config{}), time.Now().Add(time.Hour)
+	for _, plan := range []string{"quota@free: 1000/day calendar", "quota@gold: 10/second; 9000/day calendar"} {
+		name, text, _ := strings.Cut(plan, ":")
+		catalog.Add(n, catalog.Entry[*bucket.Rule]{Rule: bucket.MustRule(name, text)})
+	}
 	for says, o := range map[string]Override{
-		"Change needs":   {Rule: "api", Until: soon, By: "a"},
-		"only limits":    {Rule: "api", Change: "slack 5", Until: soon, By: "a"},
-		"more than 512":  {Rule: "api", Change: strings.Repeat("n", 600) + " = 5/hour", Until: soon, By: "a"},
-		"all rules":      {Change: "5/hour; mode off", Until: soon, By: "a"},
-		"Change must be": {Change: "mode enforce", Until: soon, By: "a"},
-		"Rule is not a":  {Rule: "api@", Change: "5/hour", Until: soon, By: "a"},
-		"needs a Key":    {Rule: "api", Block: true, Until: soon, By: "a"},
-		"in the future":  {Rule: "api", Change: "5/hour", By: "a"},
-		"90 days":        {Rule: "api", Change: "5/hour", Until: soon.Add(MaxOverride), By: "a"},
-		"By must":        {Rule: "api", Change: "5/hour", Until: soon},
-		"Note has 201 b": {Rule: "api", Change: "5/hour", Until: soon, By: "a", Note: strings.Repeat("n", 201)},
+		"Change needs":       {Rule: "api", Key: "k", Until: soon, By: "a"},
+		"only limits":        {Rule: "api", Key: "k", Change: "slack 5", Until: soon, By: "a"},
+		"more than 512":      {Rule: "api", Key: "k", Change: strings.Repeat("n", 600) + " = 5/hour", Until: soon, By: "a"},
+		"is the kill switch": {AllRules: true, Change: "5/hour; mode off", Until: soon, By: "a"},
+		"Change must be":     {AllRules: true, Change: "mode enforce", Until: soon, By: "a"},
+		"Rule is not a":      {Rule: "api@", Key: "k", Change: "5/hour", Until: soon, By: "a"},
+		"needs a Key":        {Rule: "api", AllKeys: true, Block: true, Until: soon, By: "a"},
+		"in the future":      {Rule: "api", Key: "k", Change: "5/hour", By: "a"},
+		"90 days":            {Rule: "api", Key: "k", Change: "5/hour", Until: soon.Add(MaxOverride), By: "a"},
+		"By must":            {Rule: "api", Key: "k", Change: "5/hour", Until: soon},
+		"Note has 201 b":     {Rule: "api", Key: "k", Change: "5/hour", Until: soon, By: "a", Note: strings.Repeat("n", 201)},
+
+		"Key is empty; name a key, or set AllKeys":    {Rule: "api", Change: "mode off", Until: soon, By: "a"},
+		"Rule is empty; name a rule, or set AllRules": {Change: "mode off", Until: soon, By: "a"},
+		"Rule is empty":                  {AllKeys: true, Change: "mode off", Until: soon, By: "a"},
+		"Key is set, but AllKeys":        {Rule: "api", Key: "k", AllKeys: true, Change: "mode off", Until: soon, By: "a"},
+		"AllRules means all keys":        {Key: "k", AllRules: true, Change: "mode off", Until: soon, By: "a"},
+		"AllRules and Rule are both set": {Rule: "api", AllRules: true, Change: "mode off", Until: soon, By: "a"},
+
+		"10 per 1 day is not one of its limits":   {Rule: "quota", Key: "k", Change: "10/day", Block: true, Until: soon, By: "a"},
+		"Change would have no effect":             {Rule: "quota", AllKeys: true, Change: "10/month calendar", Until: soon, By: "a"},
+		"5 per 1 second is not one of its limits": {Rule: "quota@free", AllKeys: true, Change: "5/second", Until: soon, By: "a"},
 	} {
 		if _, err := n.Override(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Override(%+v) = %v, want an error containing %q", o, err, says)
@@ -187,6 +205,8 @@ func TestInvalidOverrides(t *testing.T) {
 	if _, err := n.EndOverride(t.Context(), "17", "a"); !errors.Is(err, ErrUnknownOverride) || len(n.Overrides()) > 0 {
 		t.Errorf("EndOverride(17) = %v, Overrides() = %+v; want ErrUnknownOverride and none", err, n.Overrides())
 	}
+	mustOverride(t, n, Override{Rule: "quota", AllKeys: true, Change: "5/second"})        // it fits only gold
+	mustOverride(t, n, Override{Rule: "quota@silver", AllKeys: true, Change: "5/minute"}) // the node doesn't know the plan
 }
 
 func TestPlansInMetricsAndTopKeys(t *testing.T) {
@@ -230,7 +250,7 @@ func TestExemptKeyHasItsOwnPath(t *testing.T) {
 	n, rule := start(t, Config{}), bucket.MustRule("api", "5/day")
 	mustOverride(t, n, Override{Rule: "api", Key: "monitor", Change: "mode off"})
 	take(t, n, rule, "monitor", 1, true, 5)
-	mustOverride(t, n, Override{Change: "mode off"})
+	mustOverride(t, n, Override{AllRules: true, Change: "mode off"})
 	take(t, n, rule, "monitor", 1, true, 5)
 	if m := n.Metrics().Decisions; len(m) != 2 || m[0].Path != bucket.PathOff || m[1].Path != bucket.PathExempt {
 		t.Errorf("Metrics().Decisions = %+v, want PathOff and PathExempt", m)
@@ -240,13 +260,13 @@ func TestExemptKeyHasItsOwnPath(t *testing.T) {
 func TestKillSwitchOnlyLetsClientsIn(t *testing.T) {
 	for _, mode := range []string{"mode off", "mode shadow"} {
 		n, api := start(t, Config{}), bucket.MustRule("api", "1/hour")
-		mustOverride(t, n, Override{Change: mode})
+		mustOverride(t, n, Override{AllRules: true, Change: mode})
 		wantInForce(t, n, api, "ann", "1/hour; "+mode)
 		for _, spared := range []*bucket.Rule{
 			bucket.MustRule("jobs", "1 concurrent"), bucket.MustRule("login", "1/hour; policy deny"), killswitch.Spared(api),
 		} {
 			wantInForce(t, n, spared, "ann", spared.Text())
-			mustOverride(t, n, Override{Rule: spared.Name(), Change: mode})
+			mustOverride(t, n, Override{Rule: spared.Name(), AllKeys: true, Change: mode})
 			wantInForce(t, n, spared, "ann", spared.Text()+"; "+mode)
 		}
 	}
@@ -271,7 +291,7 @@ func TestRetryAfterEndsWithAStricterOverride(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, rule := start(t, Config{}), bucket.MustRule("api", tt.rule)
 			take(t, n, rule, "acme", 60, true, 40)
-			mustOverride(t, n, Override{Rule: "api", Key: tt.key, Change: tt.change, Until: time.Now().Add(lasts)})
+			mustOverride(t, n, Override{Rule: "api", Key: tt.key, AllKeys: tt.key == "", Change: tt.change, Until: time.Now().Add(lasts)})
 			if d, _ := n.Take(t.Context(), rule, "acme", tt.tokens); d.RetryAfter != tt.want {
 				t.Errorf("%+v: Take().RetryAfter = %v, want %v", tt, d.RetryAfter, tt.want)
 			}

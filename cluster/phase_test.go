@@ -145,7 +145,7 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 					return
 				}
 				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, receipt,
-					Override{Rule: rule.Name(), Change: "mode shadow", Until: time.Now().Add(time.Hour), By: "alice"},
+					Override{Rule: rule.Name(), AllKeys: true, Change: "mode shadow", Until: time.Now().Add(time.Hour), By: "alice"},
 					[]bucket.Charge{{Rule: rule, Key: key, Tokens: 1}})
 				for _, result := range method.Call(args) {
 					switch result := result.Interface().(type) {

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -118,4 +120,39 @@ func Example_recipes() {
 	// Output:
 	// 999 <nil>
 	// 200 429 200 429
+}
+
+// An abuse filter bans a client under the key that the route counts by.
+func Example_block() {
+	node, err := cluster.Start(context.Background(), cluster.Config{})
+	if err != nil {
+		panic(err)
+	}
+	defer node.Close()
+	api := bucket.MustRule("api", "1000/day fixed")
+
+	for _, keyFunc := range []httpmw.Key{httpmw.ClientIP(), httpmw.Bearer(), httpmw.Hashed(httpmw.Header("Authorization"))} {
+		ban := func(r *http.Request) error {
+			key, err := keyFunc.Key(r) // as passed to httpmw.New
+			if err != nil {
+				return err
+			}
+			return node.Block(context.WithoutCancel(r.Context()), api, key, time.Hour)
+		}
+		quiet := httpmw.Log(slog.New(slog.DiscardHandler))
+		handler := httpmw.New(node, keyFunc, quiet).With(api).Wrap(http.NotFoundHandler())
+
+		r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+		r.RemoteAddr = "[2001:db8::7]:4711"
+		r.Header.Set("Authorization", "Bearer abc")
+		if err := ban(r); err != nil {
+			panic(err)
+		}
+		handler.ServeHTTP(w, r)
+		fmt.Println(w.Code, w.Header().Get("Retry-After"))
+	}
+	// Output:
+	// 429 3600
+	// 429 3600
+	// 429 3600
 }

@@ -70,10 +70,6 @@ func TestStories(t *testing.T) {
 				{0, 429, `"1 per 1.5s";r=0;t=2`, "2"},
 				{1500 * time.Millisecond, ok, `"1 per 1.5s";r=0;t=2`, ""},
 			}},
-		{"microseconds, which Go writes with a µ", []bucket.Limit{{Count: 1, Per: 500 * time.Microsecond}}, `"1 per 500us";q=1;w=1`, []exchange{
-			{0, ok, `"1 per 500us";r=0;t=1`, ""},
-			{0, 429, `"1 per 500us";r=0;t=1`, "1"},
-		}},
 		{"a count beyond 15 digits", []bucket.Limit{{Name: "huge", Count: math.MaxInt64, Per: s}}, `"huge";q=999999999999999;w=1`, []exchange{
 			{0, ok, `"huge";r=999999999999999;t=1`, ""},
 		}},

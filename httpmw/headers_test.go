@@ -122,7 +122,7 @@ func TestFieldsMatchTheDecision(t *testing.T) {
 		}
 		for i, l := range rule.Limits() {
 			p := policies[i]
-			if p.value != headerName(l) || p.params["q"] != min(l.Count, maxInteger) || !roundsUp(p.params["w"], l.Per) {
+			if p.value != l.String() || p.params["q"] != min(l.Count, maxInteger) || !roundsUp(p.params["w"], l.Per) {
 				t.Fatalf("%+v is shown as %v", l, p)
 			}
 		}
@@ -131,7 +131,7 @@ func TestFieldsMatchTheDecision(t *testing.T) {
 			more, known = d.RetryAfter, d.RetryAfter != bucket.Never && d.RetryAfter != 0
 		}
 		wait, hasWait := limit.params["t"]
-		if limit.value != headerName(d.Limit) || limit.params["r"] != min(d.Remaining, maxInteger) ||
+		if limit.value != d.Limit.String() || limit.params["r"] != min(d.Remaining, maxInteger) ||
 			hasWait != known || hasWait && !d.Allowed && !roundsUp(wait, more) || hasWait && time.Duration(wait-1)*time.Second >= max(more, 1) {
 			t.Fatalf("%+v is shown as %v", d, limit)
 		}
@@ -154,7 +154,7 @@ func drawRule(t *rapid.T) *bucket.Rule {
 		limits[i] = bucket.Limit{
 			Name:  drawName(t),
 			Count: drawCount(t, "count"),
-			Per:   max(drawWait(t, "per"), 1),
+			Per:   max(drawWait(t, "per"), time.Millisecond),
 		}
 		if limits[i].Count > 0 {
 			limits[i].Burst = 1 // so that a bucket becomes full within 146 years

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -159,9 +158,6 @@ func wantStatuses(t *testing.T, h http.Handler, targets []string, statuses ...in
 		}
 	}
 }
-
-// headerName returns the name of a limit in headers, which have only ASCII.
-func headerName(l bucket.Limit) string { return strings.ReplaceAll(l.String(), "µ", "u") }
 
 // recoverFrom sends a request, and returns the value of a panic.
 func recoverFrom(h http.Handler) (p any) {

@@ -59,7 +59,7 @@ func testPenalty(t *testing.T) {
 
 // Limits.SharedPenalty counts the denials of all routes. It shows only when it denies.
 func TestPenaltyOfAGroup(t *testing.T) {
-	group := httpmw.New(newNode(t), everybody).SharedPenalty("abuse", "1/day")
+	group := httpmw.New(newNode(t), httpmw.ClientIP()).SharedPenalty("abuse", "1/day")
 	fast := group.Rule("fast", "100/hour").Wrap(silent())
 	if got := send(fast, "GET", "/").Header().Get("RateLimit-Policy"); got != `"100 per 1 hour";q=100;w=3600` {
 		t.Errorf("RateLimit-Policy = %s, want only 100 per 1 hour", got)

@@ -107,7 +107,7 @@ func TestNoKey(t *testing.T) {
 		"empty key":     func(*http.Request) (string, error) { return "", nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newLimit(unreachable(t), newRule(t, bucket.Limit{Count: 1, Per: 1}), key)(unserved(t))
+			h := newLimit(unreachable(t), newRule(t, bucket.Limit{Count: 1, Per: time.Second}), key)(unserved(t))
 			checkRefusal(t, send(h, "GET", "/a/b?c=d"), http.StatusBadRequest,
 				`{"type":"about:blank","title":"Bad Request","status":400,`+
 					`"detail":"the request does not identify its client"}`)
@@ -125,7 +125,7 @@ func TestNoDecision(t *testing.T) {
 			failing := limiterFunc(t, func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error) {
 				return bucket.Decision{}, err
 			})
-			h := newLimit(failing, newRule(t, bucket.Limit{Count: 1, Per: 1}), everybody)(unserved(t))
+			h := newLimit(failing, newRule(t, bucket.Limit{Count: 1, Per: time.Second}), everybody)(unserved(t))
 			checkRefusal(t, send(h, "GET", "/a/b?c=d"), http.StatusServiceUnavailable,
 				`{"type":"https://iana.org/assignments/http-problem-types#temporary-reduced-capacity",`+
 					`"title":"Request cannot be satisfied due to temporary server capacity constraints","status":503}`)

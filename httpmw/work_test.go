@@ -114,7 +114,7 @@ func TestKillSwitchSparesTheLoginRecipe(t *testing.T) {
 			node := newNode(t)
 			var runs atomic.Int64
 			h := httpmw.New(node, everybody).Rule("login", "5/minute; policy deny", httpmw.OnlyStatus(401)).Wrap(counted(&runs, login))
-			if _, err := node.Override(t.Context(), cluster.Override{Rule: rule, Change: "mode off", By: "ann", Until: time.Now().Add(time.Hour)}); err != nil {
+			if _, err := node.Override(t.Context(), cluster.Override{Rule: rule, AllKeys: true, AllRules: rule == "", Change: "mode off", By: "ann", Until: time.Now().Add(time.Hour)}); err != nil {
 				t.Fatal(err)
 			}
 			flood(h, 20, time.Millisecond)

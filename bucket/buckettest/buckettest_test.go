@@ -215,6 +215,7 @@ func TestErrorsAreThoseOfANode(t *testing.T) {
 			{second(l.Settle(ctx, taken.Receipt, 2)), bucket.ErrNoDebt},
 			{second(l.Adjust(ctx, rate, "a", 1)), bucket.ErrNoDebt},
 			{second(l.Wait(ctx, rate, "a", 11)), bucket.ErrNever},
+			{second(l.TakeAll(ctx, []bucket.Charge{{Rule: rate, Key: "a"}})), bucket.ErrBadCost},
 			{third(l.AcquireWait(ctx, slots, "a")), bucket.ErrNever},
 		} {
 			if !errors.Is(tt.got, tt.want) {
@@ -265,10 +266,11 @@ func TestMistakesFailTheTest(t *testing.T) {
 		`rule "allowed"`: func(l *buckettest.Limiter) { l.Allow("allowed") },
 		`rule "charged"`: func(l *buckettest.Limiter) { l.Charged("charged", "a") },
 		`limit "qouta", but the rule "search" has only the limits ["quota"]`: func(l *buckettest.Limiter) { l.DenyLimit("search", "qouta", 0) },
-		"rule is nil": func(l *buckettest.Limiter) { _, _ = l.Take(ctx, nil, "a", 1) },
-		"at least 0":  func(l *buckettest.Limiter) { _, _ = l.Take(ctx, rule, "a", -1) },
-		"use Take":    func(l *buckettest.Limiter) { _, _, _ = l.Acquire(ctx, rule, "a") },
-		"use Adjust":  func(l *buckettest.Limiter) { _, _ = l.Settle(ctx, bucket.Receipt{}, 1) },
+		"rule is nil":  func(l *buckettest.Limiter) { _, _ = l.Take(ctx, nil, "a", 1) },
+		"at least 0":   func(l *buckettest.Limiter) { _, _ = l.Take(ctx, rule, "a", -1) },
+		"field Tokens": func(l *buckettest.Limiter) { _, _ = l.TakeAll(ctx, []bucket.Charge{{Rule: rule, Key: "a"}}) },
+		"use Take":     func(l *buckettest.Limiter) { _, _, _ = l.Acquire(ctx, rule, "a") },
+		"use Adjust":   func(l *buckettest.Limiter) { _, _ = l.Settle(ctx, bucket.Receipt{}, 1) },
 		"used twice": func(l *buckettest.Limiter) {
 			d, _ := l.Take(ctx, rule, "a", 1)
 			_, _ = l.Refund(ctx, d.Receipt), l.Refund(ctx, d.Receipt)

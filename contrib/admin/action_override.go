@@ -41,10 +41,10 @@ func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) 
 	return a.proposeOverride(ctx, form, "Change the limits of "+s.description, s, cluster.OverrideInfo{Change: change.String(), By: operator})
 }
 
-// setMode changes the mode of a rule or of one key, or of all rules if the form's rule field is "".
+// setMode changes the mode of a rule or of one key, or of all rules.
 func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (p proposal, err error) {
 	s := scope{rules: a.allRules()}
-	if isForAll := slices.Equal(form["rule"], []string{""}) && !hasKeyField(form); !isForAll {
+	if form.Get(allField) != allRules {
 		if s, err = a.scopeOf(ctx, form); err != nil {
 			return p, err
 		}
@@ -109,7 +109,8 @@ func (a *admin) proposeOverride(ctx context.Context, form url.Values, question s
 	p.run = func() (result, error) {
 		earlier := a.node.Overrides()
 		created, err := a.node.Override(ctx, cluster.Override{
-			Rule: o.Rule, Key: s.key, Change: o.Change, Block: o.Block, Until: o.Until, By: o.By, Note: o.Note,
+			Rule: o.Rule, Key: s.key, AllKeys: form.Get(allField) == allKeys, AllRules: form.Get(allField) == allRules,
+			Change: o.Change, Block: o.Block, Until: o.Until, By: o.By, Note: o.Note,
 		})
 		if err != nil {
 			return result{}, err

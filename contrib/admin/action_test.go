@@ -47,11 +47,11 @@ func TestVerdictNamesTheCost(t *testing.T) {
 func TestChangeWithoutEffect(t *testing.T) {
 	s := newServer(t)
 	s.take("alice")
-	block, enforce := form("rule", "login", "key", "alice", "until", "1h"), form("rule", "login", "mode", "enforce", "until", "1h")
-	s.ask("POST", "/mode", form("rule", "login", "mode", "shadow", "until", "1h"))
+	block, enforce := form("rule", "login", "key", "alice", "until", "1h"), form("rule", "login", "all", "keys", "mode", "enforce", "until", "1h")
+	s.ask("POST", "/mode", form("rule", "login", "all", "keys", "mode", "shadow", "until", "1h"))
 	s.want(s.ask("POST", "/block", block), "But login is in mode shadow and denies no requests.")
 	s.want(s.ask("POST", "/peek", block), "Allowed only because the rule is in shadow mode: the key is blocked")
-	s.ask("POST", "/mode", form("rule", "", "mode", "off", "until", "1h"))
+	s.ask("POST", "/mode", form("all", "rules", "mode", "off", "until", "1h"))
 	s.want(s.ask("POST", "/block", block), "But login is in mode off")
 	s.want(s.ask("POST", "/mode", enforce), "But a stronger override takes precedence for login.")
 	s.endAll("")
@@ -81,8 +81,8 @@ func TestBrowserIsAskedFirst(t *testing.T) {
 	s := newServer(t)
 	s.take("alice")
 	for path, f := range map[string]url.Values{
-		"/mode":  form("rule", "", "mode", "off", "until", "1h"),
-		"/limit": form("rule", "login", "limit", "9/hour", "until", "1h"),
+		"/mode":  form("all", "rules", "mode", "off", "until", "1h"),
+		"/limit": form("rule", "login", "all", "keys", "limit", "9/hour", "until", "1h"),
 		"/block": form("rule", "login", "key", "alice", "until", "1h"),
 		"/give":  form("rule", "login", "key", "alice", "tokens", "1"),
 		"/reset": form("rule", "login", "key", "alice"),

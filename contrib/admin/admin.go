@@ -29,8 +29,9 @@
 //	POST /reset       rule, key: refills the key's buckets
 //	POST /block       rule, key, until: denies the key under all plans of the rule
 //	POST /unblock     rule, key: ends the key's blocks, including one set by Node.Block
-//	POST /limit       rule, limit, until, and optionally key: changes the count and the burst of limits
-//	POST /mode        rule, mode, until, and optionally key: sets enforce, shadow or off; an empty rule is the kill switch
+//	POST /limit       rule, limit, until, and key or all=keys: changes the count and the burst of limits
+//	POST /mode        rule, mode, until, and key or all=keys: sets enforce, shadow or off
+//	POST /mode        all=rules, mode, until: the kill switch
 //	POST /end         id: ends an override
 //
 // /block, /limit and /mode create a [cluster.Override]. rule is a name, which includes its plans,

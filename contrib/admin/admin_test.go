@@ -300,7 +300,7 @@ func TestActions(t *testing.T) {
 		{"/peek", form("rule", "slots", "key", "bob"), 400, `concurrency`},
 		{"/reset", form("rule", "slots", "key", "bob"), 400, `concurrency`},
 		{"/reset", form("rule", "none", "key", "alice"), 404, `no rule has the name \"none\"`},
-		{"/mode", form("rule", "login", "mode", "maybe", "until", "1h"), 400, `unknown mode`},
+		{"/mode", form("rule", "login", "all", "keys", "mode", "maybe", "until", "1h"), 400, `unknown mode`},
 		{"/mode", form("key", strings.Repeat("x", 100_000)), 400, `invalid form`},
 		{"/reset", form("rule", "login", "key", "alice"), 200, `all its tokens`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "2"), 200, `"Allowed":true`},
@@ -314,20 +314,20 @@ func TestActions(t *testing.T) {
 		{"/peek", form("rule", "login", "key", "alice"), 200, `"Allowed":true`},
 		{"/give", form("rule", "login", "key", "alice", "tokens", "-1"), 400, `above 0`},
 		{"/limit", form("rule", "login", "key", "", "limit", "9/hour", "until", "1h"), 404, `login needs key`},
-		{"/limit", form("rule", "login", "limit", "mode off", "until", "1h"), 400, `must not include a mode`},
-		{"/limit", form("rule", "login", "count:2/hour", "", "until", "1h"), 400, `limit: missing`},
-		{"/limit", form("rule", "login", "count:2/hour", "x", "until", "1h"), 400, `not a whole number`},
-		{"/mode", form("rule", "", "mode", "enforce", "until", "1h"), 400, `end that override`},
+		{"/limit", form("rule", "login", "all", "keys", "limit", "mode off", "until", "1h"), 400, `must not include a mode`},
+		{"/limit", form("rule", "login", "all", "keys", "count:2/hour", "", "until", "1h"), 400, `limit: missing`},
+		{"/limit", form("rule", "login", "all", "keys", "count:2/hour", "x", "until", "1h"), 400, `not a whole number`},
+		{"/mode", form("all", "rules", "mode", "enforce", "until", "1h"), 400, `end that override`},
 		{"/reset", form("rule", "login", "key", "nobody"), 404, `no usage`},
 		{"/peek", form("rule", "login"), 404, `login needs key`},
 		{"/end", form("id", "1"), 404, `override`},
-		{"/limit", form("rule", "login", "limit", "many", "until", "1h"), 400, `limit: `},
-		{"/limit", form("rule", "login", "limit", "9/hour", "until", "1h"), 200, `It took effect on 1 replica.`},
+		{"/limit", form("rule", "login", "all", "keys", "limit", "many", "until", "1h"), 400, `limit: `},
+		{"/limit", form("rule", "login", "all", "keys", "limit", "9/hour", "until", "1h"), 200, `It took effect on 1 replica.`},
 		{"/peek", form("rule", "login", "key", "bob", "tokens", "9"), 200, `"Allowed":true`},
-		{"/mode", form("rule", "", "mode", "off", "until", "1h"), 200, `Kill switch: all keys have mode off`},
+		{"/mode", form("all", "rules", "mode", "off", "until", "1h"), 200, `Kill switch: all keys have mode off`},
 		{"/peek", form("rule", "login", "key", "alice", "tokens", "1000"), 200, `"Allowed":true`},
-		{"/mode", form("mode", "off", "until", "1h"), 404, `no rule has the name`},
-		{"/mode", form("rule", "login", "mode", "shadow", "until", "1h"), 200, `login: all keys have mode shadow`},
+		{"/mode", form("rule", "nothing", "all", "keys", "mode", "off", "until", "1h"), 404, `no rule has the name`},
+		{"/mode", form("rule", "login", "all", "keys", "mode", "shadow", "until", "1h"), 200, `login: all keys have mode shadow`},
 	} {
 		w := s.ask(http.MethodPost, step.path, step.form)
 		if w.Code != step.status || !strings.Contains(w.Body.String(), step.want) || !json.Valid(w.Body.Bytes()) {
@@ -338,7 +338,7 @@ func TestActions(t *testing.T) {
 	if s.node.InForce(s.rules[0], "").Mode() != bucket.Shadow {
 		t.Error("the mode has not changed")
 	}
-	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "enforce", "until", "1h", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
+	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "all", "keys", "mode", "enforce", "until", "1h", "confirmed", "yes"), "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "login: from mode shadow to enforce") || s.node.InForce(s.rules[0], "").Mode() != bucket.Enforce {
 		t.Errorf("POST /mode from a browser = %d %s, want 200 and a change from shadow to enforce", w.Code, w.Body)
 	}
@@ -371,7 +371,7 @@ func TestModeChangesAtOnce(t *testing.T) {
 			}
 		})
 	}
-	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "mode", "off", "until", "1h"))
+	w := s.ask(http.MethodPost, "/mode", form("rule", "login", "all", "keys", "mode", "off", "until", "1h"))
 	isOff.Store(true)
 	if w.Code != http.StatusOK {
 		t.Errorf("POST /mode = %d %s, want 200", w.Code, w.Body)
@@ -407,7 +407,7 @@ func TestChangesKeepThePriority(t *testing.T) {
 		t.Errorf("the form would send the priority back: %s", page)
 	}
 	for text, want := range map[string]int{"20/hour": http.StatusOK, "20/hour; low priority 10%": http.StatusBadRequest} {
-		if w := s.ask(http.MethodPost, "/limit", url.Values{"rule": {"login"}, "limit": {text}, "until": {"1h"}}); w.Code != want {
+		if w := s.ask(http.MethodPost, "/limit", url.Values{"rule": {"login"}, "all": {"keys"}, "limit": {text}, "until": {"1h"}}); w.Code != want {
 			t.Errorf("POST /limit %q = %d %s, want %d", text, w.Code, w.Body, want)
 		}
 	}

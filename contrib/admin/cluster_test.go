@@ -61,11 +61,11 @@ func TestPagesOfACluster(t *testing.T) {
 			c.Error("the block hasn't ended")
 		}
 
-		a.want(a.ask("POST", "/limit", form("rule", "api", "limit", "9/hour", "until", "1h")), `It took effect on 3 replicas."`)
+		a.want(a.ask("POST", "/limit", form("rule", "api", "all", "keys", "limit", "9/hour", "until", "1h")), `It took effect on 3 replicas."`)
 		c.Net.Partition(sim.Hosts(c.Replicas[:1]), sim.Hosts(c.Replicas[1:]))
-		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "shadow", "until", "1h")), "It took effect on 1 replica. Not ")
+		a.want(a.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "shadow", "until", "1h")), "It took effect on 1 replica. Not ")
 		time.Sleep(time.Minute)
-		a.want(a.ask("POST", "/mode", form("rule", "api", "mode", "off", "until", "1h")), "It took effect on 1 replica. Not reached: 2 lost members.")
+		a.want(a.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "off", "until", "1h")), "It took effect on 1 replica. Not reached: 2 lost members.")
 		a.want(a.ask("GET", "/", nil), degraded)
 		c.Net.HealAll()
 		time.Sleep(11 * time.Minute)            // the alert about lost partitions pages for 10

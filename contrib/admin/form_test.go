@@ -2,11 +2,12 @@ package admin_test
 
 import (
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 )
 
-// A key that the page overlooked would make the change one for all keys.
+// The page overlooks no key.
 func TestMisplacedKeyChangesNothing(t *testing.T) {
 	s := newServer(t)
 	s.want(s.ask("POST", "/limit", form("rule", "login", "customer", "acme", "limit", "0/hour", "until", "1h")), "unknown field")
@@ -30,5 +31,32 @@ func TestLongNoteIsRefusedBeforeTheQuestion(t *testing.T) {
 		if w := s.ask("POST", path, f); w.Code != http.StatusOK {
 			t.Errorf("POST %s with a 200-byte note = %d %s, want 200", path, w.Code, w.Body)
 		}
+	}
+}
+
+// A script with an unset variable must not change a rule for everybody, or all rules.
+func TestOnlyTheFieldAllWidensAChange(t *testing.T) {
+	s := newServer(t)
+	for _, tt := range []struct{ path, body, says string }{
+		{"/mode", "rule=login&mode=off", "send all=keys"},
+		{"/limit", "rule=login&limit=9/hour", "send all=keys"},
+		{"/mode", "rule=&mode=off", "all=rules"},
+		{"/mode", "mode=off", "all=rules"},
+		{"/mode", "rule=&all=keys&mode=off", "rule: missing"},
+		{"/limit", "all=rules&limit=9/hour", "rule: missing"},
+		{"/mode", "rule=login&all=&mode=off", "is not a scope"},
+		{"/mode", "rule=login&all=true&mode=off", "is not a scope"},
+		{"/mode", "rule=login&all=rules&mode=off", "contradicts the rule"},
+		{"/mode", "rule=login&key=alice&all=keys&mode=off", "contradicts the key"},
+		{"/mode", "key=alice&all=rules&mode=off", "contradicts the key"},
+		{"/block", "rule=login&key=alice&all=keys", "contradicts the key"},
+	} {
+		fields, _ := url.ParseQuery(tt.body + "&until=1h")
+		if w := s.ask("POST", tt.path, fields); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), tt.says) {
+			t.Errorf("POST %s %s = %d %s, want 400 with %q", tt.path, tt.body, w.Code, w.Body, tt.says)
+		}
+	}
+	if all := s.node.Overrides(); len(all) > 0 {
+		t.Errorf("Overrides() = %+v, want none", all)
 	}
 }

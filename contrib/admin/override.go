@@ -49,7 +49,11 @@ func overrideWarning(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	if len(unfit) == 0 {
 		return ""
 	}
-	return "No effect at this replica under " + strings.Join(unfit, ", ") + ", whose limits it doesn't fit."
+	effect := "No effect"
+	if o.Block {
+		effect = "Only the block applies"
+	}
+	return effect + " at this replica under " + strings.Join(unfit, ", ") + ", whose limits it doesn't fit."
 }
 
 // incompatibleRules returns the names of the rules to which a change can't be applied, and why.

@@ -22,9 +22,12 @@ type scope struct {
 	rules       []*bucket.Rule // known rules that match name, without overrides applied
 }
 
-// scopeOf returns the scope that a form selects: a rule, and optionally a key.
+// scopeOf returns the scope that a form selects: a rule, and one key or all.
 func (a *admin) scopeOf(ctx context.Context, form url.Values) (scope, error) {
 	name := form.Get("rule")
+	if name == "" {
+		return scope{}, errors.New("rule: missing; set it to the name of a rule, or post all=rules to /mode for the kill switch")
+	}
 	if hasKeyField(form) {
 		t, err := a.oneTarget(ctx, form)
 		if err != nil {
@@ -33,8 +36,11 @@ func (a *admin) scopeOf(ctx context.Context, form url.Values) (scope, error) {
 		return a.scopeOfKey(t, name)
 	}
 	rules := a.rulesNamed(name)
-	if name == "" || len(rules) == 0 {
+	if len(rules) == 0 {
 		return scope{}, notFoundError(fmt.Sprintf("no rule has the name %q", name))
+	}
+	if form.Get(allField) != allKeys {
+		return scope{}, errors.New("key: missing; name a customer, or send all=keys to change the rule for everybody")
 	}
 	return scope{name: name, description: "all keys under " + name, rules: rules}, nil
 }

@@ -57,14 +57,14 @@ func (s *server) wantNot(w *httptest.ResponseRecorder, text string) {
 func TestNoChangeRefillsAKey(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.use(s.rules[2], "tom", 5)
-		w := s.ask("POST", "/limit", form("rule", "api@trial", "limit", "5/day", "until", "1h"))
+		w := s.ask("POST", "/limit", form("rule", "api@trial", "all", "keys", "limit", "5/day", "until", "1h"))
 		s.want(w, "is not one of its limits; change only the count and the burst of 5 per 1 hour")
 		if w.Code != 400 || len(s.node.Overrides()) > 0 {
 			s.Errorf("status %d, overrides %v", w.Code, s.node.Overrides())
 		}
 
 		s.use(s.rules[0], "acme", 1000)
-		s.ask("POST", "/limit", form("rule", "api@free", "limit", "2000/month calendar", "until", "1h"))
+		s.ask("POST", "/limit", form("rule", "api@free", "all", "keys", "limit", "2000/month calendar", "until", "1h"))
 		if d := s.take("acme"); !d.Allowed || d.Remaining != 999 {
 			s.Errorf("%+v", d)
 		}
@@ -74,7 +74,7 @@ func TestNoChangeRefillsAKey(t *testing.T) {
 func TestOtherLimitsStay(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.use(s.rules[0], "acme", 1000)
-		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@free", "limit", "10/second", "until", "1h")),
+		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@free", "all", "keys", "limit", "10/second", "until", "1h")),
 			"api@free: from 5,000 per second to 10 per second; 1,000 per calendar month (quota) stays.")
 		time.Sleep(time.Minute)
 		if s.take("acme").Allowed {
@@ -86,9 +86,9 @@ func TestOtherLimitsStay(t *testing.T) {
 // The confirmation prompt and the result agree on each plan, even where the change has no effect.
 func TestEffectsOnEachPlan(t *testing.T) {
 	withPlans(t, func(s *server) {
-		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@gold", "count:9000 per 1 second burst 20000", "8000", "until", "1h")),
+		s.wantEffects(s.ask("POST", "/limit", form("rule", "api@gold", "all", "keys", "count:9000 per 1 second burst 20000", "8000", "until", "1h")),
 			"api@gold: from 9,000 per second burst 20,000 to 8,000 per second burst 20,000; 100,000 per calendar month (quota) stays.")
-		change := form("rule", "api", "limit", "7/second", "until", "1h")
+		change := form("rule", "api", "all", "keys", "limit", "7/second", "until", "1h")
 		want := []string{
 			"api@free: from 5,000 per second to 7 per second; 1,000 per calendar month (quota) stays.",
 			"api@gold: no effect while a stronger override is in force.",
@@ -129,7 +129,7 @@ func TestGiveTokensBack(t *testing.T) {
 		want := []string{"5,000 per second: from 0 used to 0.", "1,000 per calendar month (quota): from 1,000 used to 700."}
 		s.want(s.browse("/give", give), strings.Join(want, "</li><li>"))
 		s.wantEffects(s.ask("POST", "/give", give), want...)
-		s.ask("POST", "/mode", form("rule", "api", "mode", "off", "until", "1h"))
+		s.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "off", "until", "1h"))
 		s.want(s.ask("POST", "/give", give), "is off for this key")
 	})
 }
@@ -137,7 +137,7 @@ func TestGiveTokensBack(t *testing.T) {
 // A release has dropped the limit or the rule that an override names.
 func TestOverrideThatDoesNotFit(t *testing.T) {
 	withPlans(t, func(s *server) {
-		s.ask("POST", "/limit", form("rule", "api@trial", "limit", "9/hour", "until", "1h"))
+		s.ask("POST", "/limit", form("rule", "api@trial", "all", "keys", "limit", "9/hour", "until", "1h"))
 		s.wantNot(s.ask("GET", "/overrides", nil), "Warning")
 		s.rules[2] = bucket.MustRule("api@trial", "5/day")
 		s.want(s.ask("GET", "/", nil), "No effect at this replica under api@trial")
@@ -297,7 +297,7 @@ func TestKillSwitchSaysWhatItSpares(t *testing.T) {
 	s.rules = append(s.rules, bucket.MustRule("sms", "1/hour; policy deny"))
 	client := http.Client{Transport: &outgoing.Transport{Limiter: s.node, Rule: bucket.MustRule("provider", "0/hour")}}
 	_, _ = client.Get("http://provider.example/")
-	off := form("rule", "", "mode", "off", "until", "1h")
+	off := form("all", "rules", "mode", "off", "until", "1h")
 	for _, w := range []*httptest.ResponseRecorder{s.browse("/mode", off), s.ask("POST", "/mode", off)} {
 		s.want(w, "affect outgoing calls")
 		s.want(w, "login: from mode enforce to off")
@@ -308,7 +308,7 @@ func TestKillSwitchSaysWhatItSpares(t *testing.T) {
 	}
 	s.want(s.ask("GET", "/", nil), degraded)
 	for _, name := range []string{"slots", "sms", "provider"} {
-		shadow := form("rule", name, "mode", "shadow", "until", "1h")
+		shadow := form("rule", name, "all", "keys", "mode", "shadow", "until", "1h")
 		s.want(s.browse("/mode", shadow), name+": from mode enforce to shadow")
 		s.want(s.ask("POST", "/mode", shadow), name+": from mode enforce to shadow")
 	}

@@ -14,8 +14,7 @@
 //	a rule for each plan          limits.RuleBy(Func(f))
 //	your own denial               httpmw.Responses{Refused: Refused(f)}
 //
-// A handler passes c.Request.Context() to httpmw.SetCost and httpmw.FromContext. Passing c itself
-// compiles, but has no effect unless the engine has ContextWithFallback.
+// A handler passes c or c.Request.Context() to httpmw.SetCost and httpmw.FromContext.
 //
 // # Client addresses
 //

@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // The responses of the JSON API. openapi.yaml describes their fields. Times are in seconds.
@@ -132,7 +133,9 @@ func statusOf(denial *middleware.Denial) int {
 // setHeaders sets the same rate limit headers as package httpmw.
 func setHeaders(h http.Header, req *middleware.RemoteRequest, denial *middleware.Denial) {
 	for p := range req.ShownParts(denial) {
-		httpmw.SetHeaders(h, req.RuleInForce(p), *p.LatestDecision())
+		d := *p.LatestDecision()
+		d.ResetAfter = ratelimitfields.TimeLeft(d.ResetAfter, p.Age()) // a request to /auth may have queued
+		httpmw.SetHeaders(h, req.RuleInForce(p), d)
 	}
 	if denial != nil && denial.ExceedsCapacity {
 		h.Del("Retry-After") // another limit may have set it, but waiting would not help

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 	"github.com/shoal-dev/shoal/internal/spent"
 )
 
@@ -60,6 +61,7 @@ func (req *Request[R]) decideOrQueue() error {
 	ctx, cancel := context.WithTimeout(req.Context, queueTimeout)
 	defer cancel()
 	req.rollback()
+	defer req.updateDenials()
 	leave, ok := req.service.queues.enter(ctx, queueKey{p.Rule.Name(), p.Key})
 	if !ok {
 		return nil
@@ -72,8 +74,7 @@ func (req *Request[R]) decideOrQueue() error {
 		d, err := req.service.limiter.Peek(req.Context, p.Rule, p.Key, 0)
 		if err == nil && d.Reason == bucket.ByBlock {
 			// The key was blocked meanwhile. Stop waiting, because no refund ends a block.
-			p.Decision = d
-			return nil
+			return p.recordDecision(d, nil)
 		}
 		hasTokens := err == nil && d.Allowed && d.Remaining >= p.estimatedCost
 		if hasTokens {
@@ -91,6 +92,16 @@ func (req *Request[R]) decideOrQueue() error {
 		}
 	}
 	return nil
+}
+
+// updateDenials deducts the time that the request has queued since its denials.
+func (req *Request[R]) updateDenials() {
+	for _, p := range req.Parts {
+		if p.IsDenied() {
+			d, age := &p.Decision, time.Since(p.answeredAt)
+			d.RetryAfter, d.ResetAfter = ratelimitfields.TimeLeft(d.RetryAfter, age), ratelimitfields.TimeLeft(d.ResetAfter, age)
+		}
+	}
 }
 
 // partAwaitingRefund returns the first denied part if every denial is due to tokens that running

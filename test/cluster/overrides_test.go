@@ -11,7 +11,7 @@ import (
 )
 
 func switchOff(s *sim.Cluster, r *sim.Replica, lasts time.Duration) (id string, replicas int) {
-	result, err := r.Override(s.Context(), cluster.Override{Rule: "api", Change: "mode off", Until: time.Now().Add(lasts), By: "alice"})
+	result, err := r.Override(s.Context(), cluster.Override{Rule: "api", AllKeys: true, Change: "mode off", Until: time.Now().Add(lasts), By: "alice"})
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestRetryAfterUnderALoweredQuota(t *testing.T) {
 		rate, quota := bucket.MustRule("rate", "99/second"), bucket.MustRule("quota", "9/month calendar")
 		asker, key := s.Replicas[0], s.Replicas[1].KeyOf(quota, 0)
 		asker.MustTake(quota, key, 1)
-		lower := cluster.Override{Rule: "quota", Change: "1/month calendar", Until: time.Now().Add(time.Minute), By: "ann"}
+		lower := cluster.Override{Rule: "quota", AllKeys: true, Change: "1/month calendar", Until: time.Now().Add(time.Minute), By: "ann"}
 		if _, err := asker.Override(s.Context(), lower); err != nil {
 			s.Fatal(err)
 		}

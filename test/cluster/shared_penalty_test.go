@@ -23,12 +23,13 @@ type penaltySite struct {
 func startPenaltySite(s *sim.Cluster) *penaltySite {
 	site := &penaltySite{Cluster: s, penalty: bucket.MustRule("abuse", "20/hour fixed"), api: bucket.MustRule("api", "1/hour fixed")}
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	oneTeam := httpmw.KeyFunc(func(*http.Request) (string, error) { return "team", nil })
 	for _, r := range s.Start(3, withMemory(smallMemory)) {
 		limits := httpmw.New(r.Node, httpmw.Header("X-User")).SharedPenalty(site.penalty.Name(), site.penalty.Text())
 		mux := http.NewServeMux()
 		mux.Handle("/home", limits.Wrap(page))
 		mux.Handle("/api", limits.With(site.api).Wrap(page))
-		mux.Handle("/scarce", limits.Rule("scarce", "1/minute", httpmw.Const("all")).Wrap(page))
+		mux.Handle("/scarce", limits.Rule("scarce", "1/minute", oneTeam).Wrap(page))
 		site.handlers = append(site.handlers, mux)
 	}
 	s.Settle()

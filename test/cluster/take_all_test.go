@@ -2,8 +2,10 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -207,6 +209,20 @@ func TestClientAboveItsRateNeedsOneRefund(t *testing.T) {
 		}
 		if admitted != 10 || taken != admitted+1 {
 			t.Errorf("the quota was charged %d times for %d admitted requests", taken, admitted)
+		}
+	})
+}
+
+// A Charge without Tokens would limit nothing.
+func TestTakeAllRefusesAChargeWithoutTokens(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, user, team := s.StartAlone(), bucket.MustRule("user", "5/hour"), bucket.MustRule("team", "5/hour")
+		ds, err := r.TakeAll(s.Context(), []bucket.Charge{{Rule: user, Key: "ann", Tokens: 1}, {Rule: team, Key: "red"}})
+		if !errors.Is(err, bucket.ErrBadCost) || !strings.Contains(err.Error(), `Tokens of the Charge for rule "team"`) {
+			s.Errorf("TakeAll() = %v, want ErrBadCost with the field and the rule", err)
+		}
+		if left := r.Left(user, "ann"); ds.Allowed() || left != 5 {
+			s.Errorf("TakeAll() allows: %t, and leaves %d tokens; want a denial that leaves 5", ds.Allowed(), left)
 		}
 	})
 }

@@ -88,7 +88,7 @@ func TestOverrideBeforeChangingALimit(t *testing.T) {
 					defer before.stop()
 					time.Sleep(time.Second)
 
-					override := cluster.Override{Rule: "api", Key: tt.overriddenKey, Change: evenRate(newRate), Until: time.Now().Add(time.Hour), By: "ann"}
+					override := cluster.Override{Rule: "api", Key: tt.overriddenKey, AllKeys: tt.overriddenKey == "", Change: evenRate(newRate), Until: time.Now().Add(time.Hour), By: "ann"}
 					if _, err := a.Override(s.Context(), override); err != nil {
 						s.Fatal(err)
 					}

@@ -42,6 +42,7 @@ type answer struct {
 	isDenied   bool
 	retryAfter string
 	showsLimit bool
+	limits     string // the RateLimit field
 }
 
 func answerOf(w *httptest.ResponseRecorder) (answer, error) {
@@ -49,7 +50,7 @@ func answerOf(w *httptest.ResponseRecorder) (answer, error) {
 		return answer{}, fmt.Errorf("%d %s", w.Code, w.Body)
 	}
 	h := w.Header()
-	return answer{w.Code == http.StatusTooManyRequests, h.Get("Retry-After"), h.Get("RateLimit")+h.Get("RateLimit-Policy") != ""}, nil
+	return answer{w.Code == http.StatusTooManyRequests, h.Get("Retry-After"), h.Get("RateLimit")+h.Get("RateLimit-Policy") != "", h.Get("RateLimit")}, nil
 }
 
 // header returns the headers with the values of the request.
@@ -73,6 +74,9 @@ func httpLimits(w *world, r request) *httpmw.Limits {
 		var options []httpmw.Option
 		if c.by != address {
 			options = append(options, httpmw.Header(headers[c.by]))
+		}
+		if c.isFree {
+			options = append(options, httpmw.Cost(0))
 		}
 		if r.cost > 0 {
 			options = append(options, httpmw.Cost(r.cost))
@@ -132,6 +136,9 @@ func grpcLimits(w *world, r request) *grpcmw.Limits {
 		if c.by != address {
 			options = append(options, grpcmw.Metadata(headers[c.by]))
 		}
+		if c.isFree {
+			options = append(options, grpcmw.Cost(0))
+		}
 		if r.cost > 0 {
 			options = append(options, grpcmw.Cost(r.cost))
 		}
@@ -143,13 +150,19 @@ func grpcLimits(w *world, r request) *grpcmw.Limits {
 	return limits
 }
 
-func viaGRPC(w *world, r request, serve func()) (answer, error) {
-	md, response := metadata.MD{}, new(stream)
+// grpc returns the context of a call with the values of the request.
+func (r request) grpc(ctx context.Context, response *stream) context.Context {
+	md := metadata.MD{}
 	for name, values := range r.header() {
 		md.Set(name, values...)
 	}
-	ctx := peer.NewContext(metadata.NewIncomingContext(w.Context(), md), &peer.Peer{Addr: proxyAddress{}})
-	ctx = grpc.NewContextWithServerTransportStream(ctx, response)
+	ctx = peer.NewContext(metadata.NewIncomingContext(ctx, md), &peer.Peer{Addr: proxyAddress{}})
+	return grpc.NewContextWithServerTransportStream(ctx, response)
+}
+
+func viaGRPC(w *world, r request, serve func()) (answer, error) {
+	response := new(stream)
+	ctx := r.grpc(w.Context(), response)
 	_, err := grpcLimits(w, r).Unary()(ctx, nil, &grpc.UnaryServerInfo{FullMethod: response.Method()}, func(ctx context.Context, _ any) (any, error) {
 		serve()
 		if r.costAfterwards > 0 {
@@ -160,7 +173,7 @@ func viaGRPC(w *world, r request, serve func()) (answer, error) {
 	if err != nil && status.Code(err) != codes.ResourceExhausted {
 		return answer{}, err
 	}
-	return answer{err != nil, cmp.Or(response.Get("retry-after")...), len(response.MD) > 0}, nil
+	return answer{err != nil, cmp.Or(response.Get("retry-after")...), len(response.MD) > 0, cmp.Or(response.Get("ratelimit")...)}, nil
 }
 
 func (w *world) api() http.Handler {
@@ -196,6 +209,9 @@ func viaJSON(w *world, r request, serve func()) (answer, error) {
 	for _, c := range r.charges {
 		field := cmp.Or(map[string]string{address: "address", authorization: "authorization"}[c.by], "key")
 		charge := map[string]any{"rule": c.name(), field: c.value, "cost": max(1, r.cost)}
+		if c.isFree {
+			charge["cost"] = 0
+		}
 		if c.plan != "" {
 			charge["plan"] = c.plan
 		}
@@ -238,7 +254,11 @@ func (r request) envoy(hits *wrapperspb.UInt64Value) *rls.RateLimitRequest {
 		if r.cost > 0 {
 			entries = append(entries, &common.RateLimitDescriptor_Entry{Key: "shoal_cost", Value: "in_advance"})
 		}
-		e.Descriptors = append(e.Descriptors, &common.RateLimitDescriptor{Entries: entries, HitsAddend: hits})
+		d := &common.RateLimitDescriptor{Entries: entries, HitsAddend: hits}
+		if c.isFree {
+			d.HitsAddend = wrapperspb.UInt64(0)
+		}
+		e.Descriptors = append(e.Descriptors, d)
 	}
 	return e
 }

@@ -135,9 +135,9 @@ func startStory(c *sim.Cluster, method chargeMethod, limit suspendedRule, a acti
 
 func (s *story) useKillSwitch() {
 	time.Sleep(actionBegins)
-	o := cluster.Override{Change: "mode " + s.action.mode.String(), Until: s.began.Add(actionEnds), By: "operator"}
+	o := cluster.Override{AllRules: true, Change: "mode " + s.action.mode.String(), Until: s.began.Add(actionEnds), By: "operator"}
 	if s.method.isSpared {
-		o.Rule = s.rule.Name()
+		o.Rule, o.AllKeys, o.AllRules = s.rule.Name(), true, false
 	}
 	if _, err := s.node.Override(s.Context(), o); err != nil {
 		s.Error(err)
@@ -238,7 +238,7 @@ func TestPenaltySurvivesTheKillSwitch(t *testing.T) {
 			eve := by(user, "eve")
 			w.expect(ann, "ok no:3600")
 			w.expect(eve, "ok no:3600")
-			w.override(cluster.Override{Change: change})
+			w.override(cluster.Override{AllRules: true, Change: change})
 			w.expectNoSign(eve, 3)
 			w.must(w.node.Reset(w.Context(), w.rule(charge{by: user}), "ann"))
 			time.Sleep(2 * time.Minute)

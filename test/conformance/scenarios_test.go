@@ -157,7 +157,7 @@ exceptions:
 	{name: "overrides", rules: "rules: {site/user: 1/hour fixed, site/user@gold: 2/hour fixed}", run: func(w *world) {
 		w.override(cluster.Override{Rule: "site/user", Key: "ann", Change: "3/hour fixed"})
 		w.override(cluster.Override{Rule: "site/user", Key: "eve", Block: true})
-		w.override(cluster.Override{Rule: "site/user@gold", Change: "mode shadow"})
+		w.override(cluster.Override{Rule: "site/user@gold", AllKeys: true, Change: "mode shadow"})
 		w.expect(ann, "ok ok ok no:3600")
 		w.expect(by(user, "eve"), "no:60")
 		w.expect(by(user, "bob"), "ok no:3600")
@@ -167,15 +167,15 @@ exceptions:
 		w.expect(by(user, "bob").under("gold"), "no:3530")
 	}},
 	{name: "a quota that is lowered for a minute", rules: "rules: {site/user: 9/month calendar}", run: func(w *world) {
-		w.override(cluster.Override{Rule: "site/user", Change: "1/month calendar"})
+		w.override(cluster.Override{Rule: "site/user", AllKeys: true, Change: "1/month calendar"})
 		w.expect(ann, "ok no:60")
 	}},
 	{name: "the kill switch and a rule that fails closed", rules: "rules: {site/user: 1/hour; policy deny}", run: func(w *world) {
-		w.override(cluster.Override{Change: "mode off"})
+		w.override(cluster.Override{AllRules: true, Change: "mode off"})
 		w.expect(ann, "ok no:3600")
 	}},
 	{name: "the kill switch", rules: "rules: {site/user: 0/hour}", run: func(w *world) {
-		w.override(cluster.Override{Change: "mode off"})
+		w.override(cluster.Override{AllRules: true, Change: "mode off"})
 		w.expectNoSign(ann, 3)
 	}},
 
@@ -197,6 +197,17 @@ exceptions:
 	}},
 	{name: "a key in the mode shadow among several", needsBody: true, rules: "rules: {site/user: 3/hour fixed, site/team: 1/day; mode shadow}", run: func(w *world) {
 		w.expect(ann.and(team, "acme"), "ok ok ok no:3600")
+	}},
+	{name: "a cost of 0 beside another rule", needsBody: true, rules: "rules: {site/user: 2/minute fixed; penalty 2/hour fixed, site/team: 1/day fixed}", run: func(w *world) {
+		w.expect(ann.andFree(team, "acme"), "ok ok no:60 no:3600")
+		w.expectUsed(team, "acme", 0)
+		w.must(w.node.Block(w.Context(), w.rule(charge{by: team}), "acme", time.Minute))
+		w.expect(by(user, "bob").andFree(team, "acme"), "no:60")
+		w.expectUsed(user, "bob", 0)
+	}},
+	{name: "a block whose change doesn't fit", rules: "rules: {site/user: 9/day calendar}", run: func(w *world) {
+		w.override(cluster.Override{Rule: "site/user", Key: "ann", Change: "1/hour", Block: true}) // before the node knows the rule
+		w.expect(ann, "no:60")
 	}},
 	{name: "a cost in advance", needsBody: true, rules: "rules: {site/user: 10/hour fixed}", run: func(w *world) {
 		w.expect(ann.costing(4), "ok ok no:3600 no:3600")

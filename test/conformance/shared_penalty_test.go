@@ -109,9 +109,9 @@ func forEachPenalizedService(t *testing.T, penalty string, f func(*world, penali
 // lock it out afterwards. Abuse before and after the operator's action is still penalized.
 func TestSuspendedSharedPenaltyIsNotCharged(t *testing.T) {
 	for name, overrides := range map[string][]cluster.Override{
-		"the switch shadow":     {{Change: "mode shadow"}},
-		"the switch off":        {{Change: "mode off"}},
-		"overrides of rules":    {{Rule: "pace", Change: "mode shadow"}, {Rule: "abuse", Change: "mode shadow"}},
+		"the switch shadow":     {{AllRules: true, Change: "mode shadow"}},
+		"the switch off":        {{AllRules: true, Change: "mode off"}},
+		"overrides of rules":    {{Rule: "pace", AllKeys: true, Change: "mode shadow"}, {Rule: "abuse", AllKeys: true, Change: "mode shadow"}},
 		"overrides for the key": {{Rule: "pace", Key: "polite", Change: "mode shadow"}, {Rule: "abuse", Key: "polite", Change: "mode shadow"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -156,4 +156,65 @@ func TestSharedPenaltyOnTrialIsCharged(t *testing.T) {
 			w.Errorf("Decisions = %+v, want would_deny for the penalty", decisions)
 		}
 	})
+}
+
+// A spike exceeds a limit that all clients share. Afterwards nobody is banned, unless the limit is
+// that of a team.
+func TestSpikeBansNobody(t *testing.T) {
+	for name, tt := range map[string]struct {
+		http []httpmw.Option
+		grpc []grpcmw.Option
+		bans bool
+	}{
+		"Const":    {http: []httpmw.Option{httpmw.Const("all")}, grpc: []grpcmw.Option{grpcmw.Const("all")}},
+		"PerRoute": {http: []httpmw.Option{httpmw.Const("all"), httpmw.PerRoute()}, grpc: []grpcmw.Option{grpcmw.Const("all"), grpcmw.PerMethod()}},
+		"derived":  {http: []httpmw.Option{httpmw.Hashed(httpmw.All(httpmw.Route(), httpmw.Method()))}, grpc: []grpcmw.Option{grpcmw.FirstOf(grpcmw.Method(), grpcmw.Const("all"))}},
+		"a team":   {[]httpmw.Option{httpmw.Header("X-Team"), httpmw.PerRoute()}, []grpcmw.Option{grpcmw.All(grpcmw.Const("all"), grpcmw.Metadata("x-team"))}, true},
+	} {
+		for _, shared := range []string{"100/second", "2 concurrent"} {
+			t.Run(name+"/"+shared, func(t *testing.T) {
+				sim.Run(t, func(c *sim.Cluster) {
+					work := func() { time.Sleep(workPeriod) }
+					mux := http.NewServeMux()
+					mux.Handle("/", httpmw.New(c.StartAlone().Node, httpmw.Header("X-User")).
+						SharedPenalty("abuse", abusePenalty).Rule("shared", shared, tt.http...).Wrap(request{}.handler(work)))
+					intercept := grpcmw.New(c.StartAlone().Node, grpcmw.Metadata("x-user")).
+						SharedPenalty("abuse", abusePenalty).Rule("shared", shared, tt.grpc...).Unary()
+					for frontend, passes := range map[string]func(request) bool{
+						"httpmw": func(r request) bool { return record(mux, r.http("/")).Code == http.StatusOK },
+						"grpcmw": func(r request) bool {
+							_, err := intercept(r.grpc(c.Context(), new(stream)), nil, &grpc.UnaryServerInfo{FullMethod: "/test/Call"}, func(context.Context, any) (any, error) {
+								work()
+								return nil, nil
+							})
+							return err == nil
+						},
+					} {
+						if banned := bannedAfterASpike(passes); (banned > 0) != tt.bans {
+							c.Errorf("%s: %d customers are banned, want some: %t", frontend, banned, tt.bans)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// bannedAfterASpike lets 50 customers send five requests a second each. It returns how many of them
+// are still denied after the spike.
+func bannedAfterASpike(passes func(request) bool) (banned int) {
+	customer := func(i int) request { return by(user, fmt.Sprint(i%50)).and(team, "red") }
+	var spike sync.WaitGroup
+	for i := range 3000 {
+		spike.Go(func() { passes(customer(i)) })
+		time.Sleep(4 * time.Millisecond)
+	}
+	spike.Wait()
+	for i := range 50 {
+		time.Sleep(time.Second)
+		if !passes(customer(i)) {
+			banned++
+		}
+	}
+	return banned
 }

@@ -84,7 +84,10 @@ const (
 var headers = map[string]string{user: "X-User", team: "X-Team", address: "X-Forwarded-For", authorization: "Authorization"}
 
 // charge is a limit of a request.
-type charge struct{ by, value, plan string }
+type charge struct {
+	by, value, plan string
+	isFree          bool // it costs 0 tokens
+}
 
 func (c charge) name() string { return domain + "/" + c.by }
 
@@ -101,6 +104,12 @@ func by(what, value string) request { return request{}.and(what, value) }
 
 func (r request) and(what, value string) request {
 	r.charges = append(slices.Clip(r.charges), charge{by: what, value: value})
+	return r
+}
+
+func (r request) andFree(what, value string) request {
+	r = r.and(what, value)
+	r.charges[len(r.charges)-1].isFree = true
 	return r
 }
 

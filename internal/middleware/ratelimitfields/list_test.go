@@ -35,7 +35,7 @@ func TestForeignLists(t *testing.T) {
 		`"5 per 1 minute";r=1;t=1`:              `"5 per 1 minute";r=1;t=1`,
 		`"a \"quoted\" name";r=0, "back\\";r=3`: `"a \"quoted\" name";r=0, ` + ours + `, "back\\";r=3`,
 	} {
-		if got := Parse(had).AddLimit(&d).String(); got != want {
+		if got := Parse(had).AddLimit(&d, 0).String(); got != want {
 			t.Errorf("%s: got  %s\nwant %s", had, got, want)
 		}
 	}
@@ -71,7 +71,7 @@ func TestListsGrow(t *testing.T) {
 			if left, known := want[d.Limit.Name]; !known || d.Remaining < left || !d.Allowed {
 				want[d.Limit.Name] = d.Remaining
 			}
-			text := Parse(lines...).AddLimit(&d).String()
+			text := Parse(lines...).AddLimit(&d, 0).String()
 			list, got := Parse(text), map[any]int64{}
 			lines = nil
 			for _, item := range list {
@@ -95,7 +95,7 @@ func FuzzForeignLists(f *testing.F) {
 	f.Fuzz(func(t *testing.T, had string, left int64) {
 		d := bucket.Decision{Allowed: true, Limit: rule.Limits()[0], Remaining: max(left, 0), ResetAfter: time.Second}
 		for ours, got := range map[string]string{
-			`"ours";`:          Parse(had).AddLimit(&d).String(),
+			`"ours";`:          Parse(had).AddLimit(&d, 0).String(),
 			`"ours";q=10;w=60`: Parse(had).AddPolicies(rule).String(),
 		} {
 			if _, err := httpsfv.UnmarshalList([]string{got}); err != nil || !strings.Contains(got, ours) {

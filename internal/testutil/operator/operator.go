@@ -12,7 +12,7 @@ import (
 // Change changes a rule for all keys, for 80 days. A nil rule stands for all rules. It doesn't wait
 // for other replicas.
 func Change(node *cluster.Node, rule *bucket.Rule, change string) error {
-	o := cluster.Override{Change: change, Until: time.Now().Add(80 * bucket.Day), By: "operator"}
+	o := cluster.Override{AllKeys: true, AllRules: rule == nil, Change: change, Until: time.Now().Add(80 * bucket.Day), By: "operator"}
 	if rule != nil {
 		o.Rule = rule.FullName()
 	}

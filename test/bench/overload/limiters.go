@@ -121,7 +121,7 @@ func (l shoalLimiter) checkJob(ctx context.Context, key string) error {
 
 // switchJobOff is the kill switch for one rule. The quotas go on counting, for the audit.
 func (l shoalLimiter) switchJobOff(ctx context.Context) error {
-	_, err := l.Override(ctx, cluster.Override{Rule: l.job.Name(), Change: "mode off", Until: time.Now().Add(time.Hour), By: "benchmark"})
+	_, err := l.Override(ctx, cluster.Override{Rule: l.job.Name(), AllKeys: true, Change: "mode off", Until: time.Now().Add(time.Hour), By: "benchmark"})
 	return err
 }
 

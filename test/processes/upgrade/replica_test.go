@@ -42,7 +42,7 @@ func (r *Replica) Take(key string, result *Decision) error {
 
 // Set makes an override in the name of somebody.
 func (r *Replica) Set(by string, _ *child.None) error {
-	_, err := r.Node.Override(context.Background(), cluster.Override{Rule: "other", Change: "2/day", Until: time.Now().Add(time.Hour), By: by})
+	_, err := r.Node.Override(context.Background(), cluster.Override{Rule: "other", AllKeys: true, Change: "2/day", Until: time.Now().Add(time.Hour), By: by})
 	return err
 }
 

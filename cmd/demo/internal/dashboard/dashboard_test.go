@@ -369,7 +369,7 @@ func TestKillSwitchIsExplained(t *testing.T) {
 			defer d.Close()
 			post(d, "/api/load", `{"users":2,"rate":100,"limit":"5/second"}`, nil)
 			time.Sleep(time.Second)
-			killSwitch := cluster.Override{Change: change, Until: time.Now().Add(3 * time.Second), By: "ann"}
+			killSwitch := cluster.Override{AllRules: true, Change: change, Until: time.Now().Add(3 * time.Second), By: "ann"}
 			if _, err := c.replicas[0].Node.Override(t.Context(), killSwitch); err != nil {
 				t.Fatal(err)
 			}
