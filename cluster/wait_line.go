@@ -31,28 +31,28 @@ const minPollsBeforeDeadline = 4
 
 // reserveTurn asks until the owner gives the caller a turn. After the first denial, the caller
 // stands in line.
-func (w *waiter) reserveTurn(ctx context.Context) (reservation, error) {
-	r, err := w.ask(ctx)
-	if err != nil || r.Allowed {
-		return r, err
+func (w *waiter) reserveTurn(ctx context.Context) (d bucket.Decision, err error) {
+	d, err = w.ask(ctx)
+	if err != nil || d.Allowed {
+		return d, err
 	}
-	isFirst, leave := w.lineUp(r.version)
+	isFirst, leave := w.lineUp()
 	defer leave()
 	interval := min(pollInterval, w.budget()/minPollsBeforeDeadline)
 	for {
-		if err := w.waitToAskAgain(ctx, isFirst, r.RetryAfter, interval); err != nil {
-			return reservation{}, err
+		if err := w.waitToAskAgain(ctx, isFirst, d.RetryAfter, interval); err != nil {
+			return bucket.Decision{}, err
 		}
-		r, err = w.ask(ctx)
-		if err != nil || r.Allowed {
-			return r, err
+		d, err = w.ask(ctx)
+		if err != nil || d.Allowed {
+			return d, err
 		}
 	}
 }
 
 // lineUp gives the caller a place in line, until it calls leave. isFirst is closed when the place
 // is the first.
-func (w *waiter) lineUp(version ruleVersion) (isFirst <-chan struct{}, leave func()) {
+func (w *waiter) lineUp() (isFirst <-chan struct{}, leave func()) {
 	n := w.node
 	if owner := n.member(n.ownership.Owner(w.digest.Partition())); !owner.Reachable() {
 		// The link from A to the owner is cut. The standby relays A's requests for tokens, but not
@@ -62,7 +62,7 @@ func (w *waiter) lineUp(version ruleVersion) (isFirst <-chan struct{}, leave fun
 		close(always)
 		return always, func() {}
 	}
-	return n.slots.Enqueue(lineOf(w.digest, version, w.tokens), func() int64 { return 1 })
+	return n.slots.Enqueue(lineOf(w.digest, w.version, w.tokens), func() int64 { return 1 })
 }
 
 // lineOf returns the digest under which the table of slots keeps a caller's line. It lies in the
