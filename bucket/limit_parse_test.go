@@ -91,7 +91,8 @@ func TestParseLimitsErrors(t *testing.T) {
 		{"10", 2, slash}, {"10 ", 3, slash}, {"1.5/minute", 1, slash}, {"10 minute", 3, slash}, {"1 000/minute", 2, slash}, {"10\xa0/minute", 2, slash},
 		{"10/", 3, unit + ", not the end"}, {"1//second", 2, unit}, {"1 per per second", 6, unit}, {"1/-2 second", 2, unit},
 		{"1/2 2 second", 4, unit}, {"1/2.5 second", 3, unit}, {"1/ſecond", 2, unit}, {"1/fortnight", 2, unit + `, not "fortnight"`}, {"5/-1s", 2, unit},
-		{"5/0s", 2, "the period is 0"}, {"1000 per 0 seconds", 9, "the period is 0"}, {"1/00 day", 2, "the period is 0"},
+		{"5/0s", 3, unit}, {"5/0.5 hours", 3, unit}, {"5/hour burst 1 burst 100", 15, "a second burst"},
+		{"1000 per 0 seconds", 9, "the period is 0"}, {"1/00 day", 2, "the period is 0"},
 		{"5/60ns", 2, "the period is shorter than 1ms"}, {"5 per 999µs", 6, "the period is shorter than 1ms"},
 
 		{"10/s", 3, "; write 10/second"}, {"10/m", 3, "; write 10/minute"}, {"10/min", 3, "; write 10/minute"}, {"10/h", 3, "; write 10/hour"},

@@ -17,7 +17,8 @@ const maxBlockDuration = 366 * 24 * time.Hour
 // end of the block. Under a rule with slack, the other replicas may still admit up to the slack.
 //
 // Pass the key that the route counts by, or nobody is blocked. The middleware counts an IPv6 address
-// by its /64, and Hashed and Bearer count by a hash, so get the key from the route's key function.
+// by its /64, and Hashed and Bearer count by a hash, so get the key from the rule's key function.
+// With PerRoute, that is All(Route(), key).
 //
 // Block is meant for programs, and scales to many keys, but its blocks can't be listed. Operators
 // block a key with an Override.

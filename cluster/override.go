@@ -113,9 +113,9 @@ type OverrideInfo struct {
 // until ctx ends, or for 2 s. The result says how many replicas have it, including this one.
 // The others get it as soon as they can be reached, and so do replicas that join later.
 //
-// The node knows the rules of httpmw, grpcmw and outgoing, except those of RuleBy. For such a rule,
-// a Change that fits none of its plans is an error. For any other rule it has no effect, and
-// neither has a misspelled name. Use InForce to check the result.
+// The node knows the rules of httpmw, grpcmw and outgoing, except those of RuleBy. A Change that fits
+// no plan of a known rule is an error, or only a warning if RuleBy may choose further plans. For an
+// unknown rule it has no effect, and neither has a misspelled name. Use InForce to check the result.
 //
 // The errors are bucket.ErrClosed, ErrTooManyOverrides, and one that names each invalid field. The
 // kill switch never fails with ErrTooManyOverrides.
@@ -123,9 +123,9 @@ func (n *Node) Override(ctx context.Context, o Override) (OverrideResult, error)
 	if n.life.phase().hasStopped() {
 		return OverrideResult{}, bucket.ErrClosed
 	}
-	change, err := o.check(n.clock.Wall(), n.knownRules(o.Rule))
-	if err != nil {
-		return OverrideResult{}, err
+	change, err := o.check(n.clock.Wall())
+	if err := errors.Join(err, n.checkFit(o.Rule, change)); err != nil {
+		return OverrideResult{}, fmt.Errorf("cluster: override: %w", err)
 	}
 	w := &pb.Override{
 		Rule: []byte(o.Rule), Change: []byte(change.String()), Block: o.Block, Until: o.Until.UnixNano(), By: []byte(o.By), Note: []byte(o.Note),
@@ -182,9 +182,9 @@ func (n *Node) Overrides() (all []OverrideInfo) {
 	return all
 }
 
-// check validates a new override and returns its parsed Change. known are the rules that o names,
-// as far as the node knows them. The error lists every invalid field.
-func (o Override) check(now time.Time, known []*bucket.Rule) (change bucket.Change, err error) {
+// check validates a new override and returns its parsed Change. The error lists every invalid
+// field.
+func (o Override) check(now time.Time) (change bucket.Change, err error) {
 	errs := []error{o.checkScope()}
 	require := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -195,7 +195,6 @@ func (o Override) check(now time.Time, known []*bucket.Rule) (change bucket.Chan
 		change, err = bucket.ParseChange(o.Change)
 		require(err == nil, "field Change needs limits or a mode, unless Block is set: %w", err)
 		require(len(change.String()) <= maxChangeBytes, "field Change has more than %d bytes", maxChangeBytes)
-		errs = append(errs, checkFit(change, known))
 	}
 	if o.AllRules && err == nil {
 		onlySuspends := len(change.Limits) == 0 && change.Mode != bucket.Enforce
@@ -204,10 +203,7 @@ func (o Override) check(now time.Time, known []*bucket.Rule) (change bucket.Chan
 	require(!o.Block || o.Key != "", "field Block needs a Key; to deny all keys, change a limit to 0")
 	require(o.Until.After(now) && !o.Until.After(now.Add(MaxOverride)), "field Until must be in the future, and at most 90 days away, not %s", o.Until.Format(time.RFC3339))
 	require(len(o.Note) <= maxNoteBytes, "field Note has %d bytes; the maximum is %d", len(o.Note), maxNoteBytes)
-	if err := errors.Join(append(errs, checkAuthor(o.By))...); err != nil {
-		return change, fmt.Errorf("cluster: override: %w", err)
-	}
-	return change, nil
+	return change, errors.Join(append(errs, checkAuthor(o.By))...)
 }
 
 // checkScope validates the fields that say to whom an override applies. An empty string may come
@@ -233,30 +229,32 @@ func (o Override) checkScope() error {
 	return errors.Join(errs...)
 }
 
-// knownRules returns the rules in the catalog that have a name, or are the plan with that name.
-func (n *Node) knownRules(name string) (rules []*bucket.Rule) {
+// checkFit returns an error if the node knows the rule or plan with a name, and a change fits none of
+// its plans.
+func (n *Node) checkFit(name string, change bucket.Change) error {
+	var misfits []error
+	mayHaveMorePlans := false
 	for _, e := range catalog.List(n) {
-		if e.Rule == nil { // RuleBy chooses the rule for each request
-			continue
-		}
-		if e.Rule.Name() == name || e.Rule.FullName() == name {
-			rules = append(rules, e.Rule)
+		switch {
+		case e.Rule == nil: // RuleBy chooses a rule for each request
+			mayHaveMorePlans = !strings.Contains(name, "@")
+		case e.Rule.Name() == name, e.Rule.FullName() == name:
+			_, err := e.Rule.Apply(change)
+			if err == nil {
+				return nil
+			}
+			misfits = append(misfits, err)
 		}
 	}
-	return rules
-}
-
-// checkFit returns an error if there are rules, and a change fits none of them.
-func checkFit(change bucket.Change, rules []*bucket.Rule) error {
-	var misfit error
-	for _, rule := range rules {
-		_, err := rule.Apply(change)
-		if err == nil {
-			return nil
-		}
-		misfit = fmt.Errorf("field Change would have no effect: %w; if it is for another plan, name that plan in Rule", err)
+	misfit := errors.Join(misfits...)
+	switch {
+	case misfit == nil:
+		return nil
+	case mayHaveMorePlans:
+		n.config.Log.Warn("the change of an override fits no known plan of its rule, so it has no effect unless RuleBy chooses one that it fits", "error", misfit)
+		return nil
 	}
-	return misfit
+	return fmt.Errorf("field Change would have no effect: %w", misfit)
 }
 
 func checkAuthor(by string) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -301,5 +302,21 @@ func TestRetryAfterEndsWithAStricterOverride(t *testing.T) {
 				t.Errorf("%+v: Take() after the override expired = %+v, want allowed: %t", tt, d, tt.want == lasts)
 			}
 		})
+	}
+}
+
+// RuleBy may choose a plan that the node doesn't know, and that the change fits.
+func TestOverrideForAPlanOfRuleBy(t *testing.T) {
+	var log strings.Builder
+	n := start(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))})
+	catalog.Add(n, catalog.Entry[*bucket.Rule]{})
+	catalog.Add(n, catalog.Entry[*bucket.Rule]{Rule: bucket.MustRule("api@free", "1000/day calendar")})
+	mustOverride(t, n, Override{Rule: "api", Key: "acme", Change: "10/minute"})
+	wantInForce(t, n, bucket.MustRule("api@gold", "100/minute"), "acme", "10/minute")
+	if err := override(n, bucket.MustRule("api@free", "1/day"), "10/minute"); err == nil {
+		t.Error("Override(api@free) = nil, want an error, because the node knows that plan")
+	}
+	if _ = n.Close(); !strings.Contains(log.String(), "fits no known plan") {
+		t.Errorf("logged %q, want a warning", &log)
 	}
 }

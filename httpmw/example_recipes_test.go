@@ -133,7 +133,7 @@ func Example_block() {
 
 	for _, keyFunc := range []httpmw.Key{httpmw.ClientIP(), httpmw.Bearer(), httpmw.Hashed(httpmw.Header("Authorization"))} {
 		ban := func(r *http.Request) error {
-			key, err := keyFunc.Key(r) // as passed to httpmw.New
+			key, err := keyFunc.Key(r) // under PerRoute: All(Route(), keyFunc)
 			if err != nil {
 				return err
 			}

@@ -136,6 +136,8 @@ func (b *builder) leaf(d *descriptor, path string) Match {
 		m.Rule = b.addRule(d, path)
 	} else if _, hasUnit := unitOf(limit.Unit); hasUnit {
 		b.errorf(limit.At, "an unlimited descriptor can't have a unit; remove unit or unlimited")
+	} else if limit.Requests.ShortTag() != "!!null" {
+		b.warnf(limit.At, "requests_per_unit has no effect, because the descriptor is unlimited; remove one")
 	}
 	return m
 }

@@ -3,12 +3,14 @@ package envoyrls_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
 )
@@ -269,4 +271,19 @@ func FuzzParseConfig(f *testing.F) {
 			t.Errorf("Find(%q=%q) = %+v, %v; want no rule, or one of All() in a known domain and not Unlimited", key, value, m, known)
 		}
 	})
+}
+
+// A count that is silently ignored would limit nothing, so the service logs it.
+func TestWarningsAreLogged(t *testing.T) {
+	config, err := envoyrls.ParseConfig("c", []byte("domain: d\ndescriptors:\n  - {key: a, rate_limit: {unlimited: true, requests_per_unit: 5}}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	if _, err := envoyrls.New(buckettest.New(t), config, envoyrls.Options{Log: slog.New(slog.NewTextHandler(&log, nil))}); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(log.String(), "c:3:") || !strings.Contains(log.String(), "the descriptor is unlimited") {
+		t.Errorf("logged %q, want the position and the problem", &log)
+	}
 }

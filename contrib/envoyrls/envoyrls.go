@@ -165,8 +165,16 @@ func New(limiter bucket.Limiter, source Source, options Options) (*Service, erro
 }
 
 // Use replaces the source for all subsequent requests, for example after a change of the
-// configuration. source must not be nil. A changed count keeps the usage.
-func (s *Service) Use(source Source) { s.source.Store(&source) }
+// configuration. source must not be nil. A changed count keeps the usage. Use logs the Warnings of a
+// [Config].
+func (s *Service) Use(source Source) {
+	if config, ok := source.(*Config); ok {
+		for _, warning := range config.Warnings() {
+			s.middleware.Log().Warn("envoyrls: a part of the configuration doesn't work as it is written", "problem", warning)
+		}
+	}
+	s.source.Store(&source)
+}
 
 // ShouldRateLimit implements the protocol.
 func (s *Service) ShouldRateLimit(ctx context.Context, request *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
