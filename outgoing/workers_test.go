@@ -155,11 +155,15 @@ func TestWorkerEndsWithItsContextOrNode(t *testing.T) {
 
 // The pace is slower than the window, so the callers keep their order, and none waits for too long.
 func TestSlowPaceBesideAWindowFailsNoCall(t *testing.T) {
-	withNode(t, func(t *testing.T, node *cluster.Node) {
-		transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "1/second; 200/minute fixed aligned")}
-		send := post(transport, 0, 0, working(0))
-		if unsent := workThrough(1000, 80, func(int) error { return send(t.Context()) }); unsent > 0 {
-			t.Errorf("%d calls got no turn, want 0", unsent)
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		s.Net.SetLatency(5 * time.Millisecond)
+		c := newCallers(s, func(_ *testing.T, node *cluster.Node, provider action) action {
+			rule := bucket.MustRule("provider", "1/second; 200/minute fixed aligned")
+			return post(&outgoing.Transport{Limiter: node, Rule: rule, MaxWait: 90 * time.Second}, 0, 0, provider)
+		}, working(100*time.Millisecond))
+		if unsent := workThrough(400, 80, func(worker int) error { return c.replicas[worker%3](c.ctx) }); unsent > 0 {
+			s.Errorf("%d calls got no turn, want 0", unsent)
 		}
 	})
 }
