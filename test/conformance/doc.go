@@ -9,5 +9,7 @@
 // A second table, in operator_test.go, crosses shadow mode and the kill switch with every way to
 // charge a request; charging_test.go lists those.
 //
+// A third table, in fake_test.go, compares the fake limiter of package buckettest with a node.
+//
 // The package is a module of its own, because it needs gin and Envoy's API.
 package conformance

@@ -69,7 +69,7 @@ func (r request) http(target string) *http.Request {
 }
 
 func httpLimits(w *world, r request) *httpmw.Limits {
-	limits := httpmw.New(w.node, httpmw.TrustHops(1))
+	limits := httpmw.New(w.limiter(), httpmw.TrustHops(1))
 	for _, c := range r.charges {
 		var options []httpmw.Option
 		if c.by != address {
@@ -130,7 +130,7 @@ func (proxyAddress) Network() string { return "tcp" }
 func (proxyAddress) String() string  { return "192.0.2.1:1234" }
 
 func grpcLimits(w *world, r request) *grpcmw.Limits {
-	limits := grpcmw.New(w.node, grpcmw.TrustHops(1))
+	limits := grpcmw.New(w.limiter(), grpcmw.TrustHops(1))
 	for _, c := range r.charges {
 		var options []grpcmw.Option
 		if c.by != address {
@@ -264,7 +264,7 @@ func (r request) envoy(hits *wrapperspb.UInt64Value) *rls.RateLimitRequest {
 }
 
 func (w *world) newEnvoy() (*envoyrls.Service, error) {
-	return envoyrls.New(w.node, envoyrls.Rules(func() *rules.Set { return w.rules }), envoyrls.Options{})
+	return envoyrls.New(w.limiter(), envoyrls.Rules(func() *rules.Set { return w.rules }), envoyrls.Options{})
 }
 
 func viaEnvoy(w *world, r request, serve func()) (answer, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
@@ -128,9 +129,17 @@ type world struct {
 	*testing.T
 	cluster  *sim.Cluster
 	node     *cluster.Node
+	fake     *buckettest.Limiter // if not nil, the frontend uses it instead of node
 	rules    *rules.Set
 	frontend frontend
 	envoy    func() (*envoyrls.Service, error) // the same for all requests
+}
+
+func (w *world) limiter() bucket.Limiter {
+	if w.fake != nil {
+		return w.fake
+	}
+	return w.node
 }
 
 func (w *world) must(err error) {
