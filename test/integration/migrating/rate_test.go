@@ -20,8 +20,11 @@ import (
 func limitInGuide(t *testing.T, limit rate.Limit, burst int) string {
 	t.Helper()
 	call := fmt.Sprintf("`rate.NewLimiter(%v, %d)`", limit, burst)
+	if limit == rate.Inf {
+		call = "`rate.Inf`"
+	}
 	page := must(os.ReadFile("../../../docs/migrating/x-time-rate.md"))
-	row := regexp.MustCompile(regexp.QuoteMeta(call) + "[^|]*\\| `(.*?)`").FindSubmatch(page)
+	row := regexp.MustCompile(regexp.QuoteMeta(call) + "[^|]*\\| [^|`]*`(.*?)`").FindSubmatch(page)
 	if row == nil {
 		t.Fatalf("the guide has no row for %s", call)
 	}
@@ -38,6 +41,17 @@ func TestXTimeRateSetLimit(t *testing.T) {
 		old.SetLimit(0.5)
 		old.SetBurst(1)
 		expect(t, "false false", old.Allow(), passes(0.5, 1))
+	})
+}
+
+// The rule for rate.Inf admits even large uploads, counted in bytes. It isn't off, which would page.
+func TestXTimeRateInf(t *testing.T) {
+	simulate(t, "uploads of 2 GB", func(t *testing.T, node *cluster.Node) {
+		rule := must(bucket.ParseRule("api", limitInGuide(t, rate.Inf, 0)))
+		for range 100 {
+			d := must(node.Take(t.Context(), rule, "k", 2<<30))
+			expect(t, "true local", d.Allowed, d.Path)
+		}
 	})
 }
 

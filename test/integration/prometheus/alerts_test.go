@@ -21,6 +21,8 @@ type story struct {
 	// fires has the alerts that must fire at some time, and mayFire those that depend on chance. No
 	// other may.
 	fires, mayFire []string
+	// threshold is a change to alerts.yaml that the docs advise: an old text, and the new one.
+	threshold [2]string
 }
 
 // checkStories records each story, and lets promtool run the alerts over its metrics.
@@ -30,7 +32,7 @@ func checkStories(t *testing.T, stories []story) {
 			t.Parallel()
 			var r *recording
 			synctest.Test(t, func(t *testing.T) { r = record(t, s.play) })
-			runPromtool(t, r, s.expectations(time.Duration(r.steps)*step))
+			runPromtool(t, r, s.rules(t), s.expectations(time.Duration(r.steps)*step))
 		})
 	}
 }
@@ -58,25 +60,31 @@ func (s story) expectations(length time.Duration) []expectation {
 	return []expectation{fired, {Time: end, Expr: alertsWithoutWarning}, {Time: end, Expr: warningsWithoutAlertAtTheEnd}}
 }
 
-func runPromtool(t *testing.T, r *recording, expectations []expectation) {
+// rules returns the text of alerts.yaml, with the story's threshold.
+func (s story) rules(t *testing.T) string {
 	t.Helper()
-	rules, err := filepath.Abs("../../../contrib/prom/alerts.yaml")
+	text, err := os.ReadFile("../../../contrib/prom/alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	queries, err := os.ReadFile(rules)
-	if err != nil {
+	return strings.Replace(string(text), s.threshold[0], s.threshold[1], 1)
+}
+
+func runPromtool(t *testing.T, r *recording, rules string, expectations []expectation) {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	series := r.inputSeries(string(queries) + fmt.Sprint(expectations))
+	series := r.inputSeries(rules + fmt.Sprint(expectations))
 	text, err := json.Marshal(map[string]any{ // JSON is YAML
-		"rule_files": []string{rules}, "evaluation_interval": "15s",
+		"rule_files": []string{"alerts.yaml"}, "evaluation_interval": "15s",
 		"tests": []map[string]any{{"interval": step.String(), "input_series": series, "promql_expr_test": expectations}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(t.TempDir(), "story.yaml")
+	file := filepath.Join(dir, "story.yaml")
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ package prometheus
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,9 @@ func TestHealthyStoriesFireNothing(t *testing.T) {
 		{name: "second cluster", play: secondCluster(2)},
 		{name: "second cluster of one replica", play: secondCluster(1)},
 		{name: "rule is off for five minutes", play: switchOff(5*time.Minute, 12*time.Minute)},
+		{name: "regions 150 ms apart", play: spanRegions(150 * time.Millisecond), threshold: [2]string{"> 0.1\n", "> 0.25\n"}},
+		{name: "regions 300 ms apart", play: spanRegions(300 * time.Millisecond), threshold: [2]string{"> 0.1\n", "> 1\n"}},
+		{name: "certificate that lasts a day", play: useDailyCertificate, threshold: [2]string{"< 7 * 86400", "< 86400 / 4"}},
 	})
 }
 
@@ -154,6 +158,28 @@ func switchOff(off, afterwards time.Duration) func(*recording) {
 		r.useRule(bucket.MustRule("api", "100000/day"))
 		time.Sleep(afterwards)
 	}
+}
+
+// spanRegions follows docs/regions.md, with a replica in each of three regions.
+func spanRegions(roundTrip time.Duration) func(*recording) {
+	return func(r *recording) {
+		r.Net.SetLatency(roundTrip / 2)
+		for i := range 3 {
+			r.Start(1, func(c *cluster.Config) { c.Zone, c.RequestTimeout = fmt.Sprint("region-", i), 3*roundTrip })
+		}
+		r.SettleWithin(time.Minute, r.Replicas...)
+		r.watch(r.Replicas...)
+		time.Sleep(12 * time.Minute)
+	}
+}
+
+// useDailyCertificate records a certificate just before its renewal, which cert-manager does when a
+// third of the lifetime is left. The clock of promtool begins at 0.
+func useDailyCertificate(r *recording) {
+	r.mu.Lock()
+	r.record(new(target), map[string]string{`shoal_certificate_expiry_seconds{job="shoal",replica="a"}`: fmt.Sprint(86400 / 3)})
+	r.mu.Unlock()
+	time.Sleep(time.Minute)
 }
 
 func crash(n int) func(*recording) {
