@@ -29,6 +29,10 @@
 // share one more. httpmw.PathValue("id") reads the parameter :id. In place of httpmw.Except, use
 // groups or httpmw.SkipIf.
 //
+// If the handler of a batch passes its parts to the engine, with the context of its own request,
+// they are free under the limits that the batch has passed. To count each part, exempt the route of
+// the batch from those limits.
+//
 // # Failed logins and other outcomes
 //
 // httpmw.OnlyStatus and httpmw.CostAfter use the status that is sent: the last one that was set

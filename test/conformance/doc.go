@@ -10,6 +10,7 @@
 // charge a request; charging_test.go lists those.
 //
 // A third table, in fake_test.go, compares the fake limiter of package buckettest with a node.
+// advice_test.go follows the advice of warnings and docs in each middleware.
 //
 // The package is a module of its own, because it needs gin and Envoy's API.
 package conformance
