@@ -32,7 +32,8 @@ func ExampleNode_Settle() {
 	// settled, left: 8200 <nil>
 }
 
-// All replicas together send at most 50 mails a second to a provider.
+// All replicas together send at most 50 mails a second to a provider. A mail that gets no turn,
+// as when a daily quota is used up, goes back into the queue.
 func ExampleNode_Wait() {
 	ctx := context.Background()
 	node, err := cluster.Start(ctx, cluster.Config{})
@@ -40,12 +41,13 @@ func ExampleNode_Wait() {
 		panic(err)
 	}
 	defer node.Close()
-	send := func(string) error { return nil } // for example, smtp.SendMail
+	send := func(string) error { return nil }                   // for example, smtp.SendMail
+	requeue := func(string, time.Duration) error { return nil } // your job queue, with a delay
 
 	provider := bucket.MustRule("provider", "50/second burst 1")
 	deliver := func(mail string) error {
-		if _, err := node.Wait(ctx, provider, "smtp.example.com", 1); err != nil {
-			return err
+		if d, err := node.Wait(ctx, provider, "smtp.example.com", 1); err != nil {
+			return requeue(mail, min(max(d.RetryAfter, time.Minute), time.Hour))
 		}
 		return send(mail)
 	}

@@ -2,6 +2,7 @@ package outgoing_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -15,14 +16,44 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// workerTransport is for workers with a backlog. Their http.Client has no Timeout.
+// workerTransport is for workers with a backlog, under a rule of 20 calls a second. Their http.Client
+// has no Timeout.
 func workerTransport(node *cluster.Node, rule *bucket.Rule) *outgoing.Transport {
-	return &outgoing.Transport{Limiter: node, Rule: rule, MaxWait: time.Hour, Timeout: 20 * time.Second}
+	return &outgoing.Transport{
+		Limiter:    node,
+		Rule:       rule,
+		Concurrent: bucket.MustRule("provider jobs", "400 concurrent"), // 20 calls a second for 20 s
+		MaxWait:    time.Hour,
+		Timeout:    20 * time.Second, // begins at the turn
+	}
 }
 
-// Eight workers start at once. Each waits for its turn, and only then its timeout begins.
+// requeueFunc puts a job back into the queue, to be done after a delay.
+type requeueFunc func(job string, delay time.Duration) error
+
+// doOrRequeue does a job, or requeues it if it gets no turn. The delay is at least a minute, because
+// RetryAfter may be unknown. It is at most an hour, because an operator may raise a used-up quota.
+func doOrRequeue(job string, do func(job string) error, requeue requeueFunc) error {
+	err := do(job)
+	var noTurn *outgoing.WaitError
+	if errors.As(err, &noTurn) {
+		return requeue(job, min(max(noTurn.RetryAfter, time.Minute), time.Hour))
+	}
+	return err
+}
+
+// sendOrRequeue is doOrRequeue for a provider without HTTP.
+func sendOrRequeue(ctx context.Context, node *cluster.Node, provider *bucket.Rule, mail string, send func(mail string) error, requeue requeueFunc) error {
+	if d, err := node.Wait(ctx, provider, "smtp.example.com", 1); err != nil {
+		return requeue(mail, min(max(d.RetryAfter, time.Minute), time.Hour))
+	}
+	return send(mail)
+}
+
+// Eight workers start at once, and the quota has room for six jobs. Each job waits for its turn, and
+// only then its timeout begins. The other two go back into the queue.
 func ExampleTransport_workers() {
-	var received atomic.Int64
+	var received, requeued atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { received.Add(1) }))
 	defer provider.Close()
 	node, err := cluster.Start(context.Background(), cluster.Config{}) // a standalone replica
@@ -31,20 +62,28 @@ func ExampleTransport_workers() {
 	}
 	defer node.Close()
 
-	client := &http.Client{Transport: workerTransport(node, bucket.MustRule("provider", "20/second burst 1"))}
+	client := &http.Client{Transport: workerTransport(node, bucket.MustRule("provider", "20/second burst 1; 6/day fixed"))}
+	do := func(job string) error {
+		response, err := client.Get(provider.URL + job)
+		if err != nil {
+			return err
+		}
+		return response.Body.Close()
+	}
+	requeue := func(string, time.Duration) error { // your job queue takes the place of this function
+		requeued.Add(1)
+		return nil
+	}
 	var workers sync.WaitGroup
-	for range 8 {
+	for i := range 8 {
 		workers.Go(func() {
-			response, err := client.Get(provider.URL)
-			if err != nil {
+			if err := doOrRequeue(fmt.Sprint("/orders/", i), do, requeue); err != nil {
 				fmt.Println(err)
-				return
 			}
-			response.Body.Close()
 		})
 	}
 	workers.Wait()
-	fmt.Println(received.Load(), "jobs are sent")
+	fmt.Println(received.Load(), "jobs are sent, and", requeued.Load(), "requeued")
 
-	// Output: 8 jobs are sent
+	// Output: 6 jobs are sent, and 2 requeued
 }

@@ -1,0 +1,150 @@
+package outgoing_test
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/outgoing"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// These tests follow "Calls to a language model" in docs/recipes.md, with other numbers than the
+// printed ones.
+
+// wellServed is the worst that a batch may do to the users and to the provider.
+var wellServed = gatewayResult{served: 95, refused: 2, used: 70}
+
+// A batch uses what the users leave, whatever the limits are and however the provider counts.
+func TestBatchBesideUsers(t *testing.T) {
+	all := []prompts{shortPrompts, mixedPrompts, longPrompts}
+	for _, tt := range []struct {
+		gateway
+		kinds   []prompts
+		isQuick bool
+	}{
+		{gateway{tokens: 50_000, requests: 60}, []prompts{shortPrompts}, true},
+		{gateway{tokens: 120_000, requests: 60}, []prompts{shortPrompts, mixedPrompts}, true},
+		{gateway{tokens: 2_000_000, requests: 500}, all, true},
+		// The refusals come close to 2 % here, so the run is longer. TestBatchWithLittleRoom has the long prompts.
+		{gateway{tokens: 50_000, requests: 500, userCalls: 2000}, []prompts{mixedPrompts}, false},
+		{gateway{tokens: 90_000, requests: 15}, all, false},
+		{gateway{tokens: 90_000, requests: 500}, all, false},
+		{gateway{tokens: 2_000_000, requests: 5000}, all, false},
+	} {
+		for _, kind := range tt.kinds {
+			for _, algorithm := range slices.Sorted(maps.Keys(providerAlgorithms)) {
+				g := tt.gateway
+				g.prompts, g.algorithm = kind, algorithm
+				t.Run(g.String(), func(t *testing.T) {
+					if !tt.isQuick {
+						sim.Long(t)
+					}
+					g.check(t, wellServed)
+				})
+			}
+		}
+	}
+}
+
+func TestBatchBesideUsersOnThreeReplicas(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		gateway{tokens: 200_000, requests: 150, algorithm: "sliding minute", prompts: mixedPrompts}.checkOn(s, wellServed)
+	})
+}
+
+// A provider that refills a token bucket lets a batch use all of its limits.
+func TestBatchUnderATokenBucket(t *testing.T) {
+	for _, requests := range []float64{60, 500} {
+		g := gateway{tokens: 150_000, requests: requests, algorithm: "token bucket", prompts: mixedPrompts, hasFullLimits: true}
+		t.Run(g.String(), func(t *testing.T) { g.check(t, gatewayResult{served: 98, refused: 1, used: 95}) })
+	}
+}
+
+// Long prompts take an eighth of the minute's tokens or more. The recipe warns that the users then
+// lose many calls, but most are still served, and the jobs get their turns.
+func TestBatchWithLittleRoom(t *testing.T) {
+	sim.Long(t)
+	for _, tt := range []struct {
+		gateway
+		worst gatewayResult
+	}{
+		{gateway{tokens: 50_000, algorithm: "token bucket", prompts: longPrompts}, wellServed},
+		{gateway{tokens: 50_000, algorithm: "fixed minute", prompts: longPrompts}, wellServed},
+		// Even without a batch, this provider refuses over 2 %.
+		{gateway{tokens: 50_000, algorithm: "sliding minute", prompts: longPrompts}, gatewayResult{served: 75, refused: 12, used: 70}},
+		{gateway{tokens: 20_000, algorithm: "token bucket", prompts: longPrompts}, gatewayResult{served: 85, refused: 2, used: 70}},
+		{gateway{tokens: 10_000, algorithm: "token bucket", prompts: mixedPrompts}, gatewayResult{served: 85, refused: 2, used: 70}},
+	} {
+		tt.requests = 500
+		t.Run(tt.String(), func(t *testing.T) { tt.check(t, tt.worst) })
+	}
+}
+
+// Without a batch, the users have the whole burst, which a small limit needs.
+func TestUsersWithoutABatch(t *testing.T) {
+	for _, tokens := range []float64{10_000, 30_000} {
+		g := gateway{tokens: tokens, requests: 500, algorithm: "token bucket", prompts: mixedPrompts, withoutBatch: true, hasFullLimits: true}
+		t.Run(g.String(), func(t *testing.T) { g.check(t, gatewayResult{served: 95}) })
+	}
+}
+
+// The estimate needs the length of the request, which a gateway loses unless it copies it.
+func TestEstimateNeedsTheLength(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		s.Add(s.StartAlone())
+		g := gateway{tokens: 120_000, requests: 500, algorithm: "sliding minute", prompts: longPrompts}
+		g.checkOn(s, wellServed)
+		g.losesLength = true
+		if got := g.run(s); got.refused <= wellServed.refused {
+			s.Errorf("without the length, %v; want many refusals, or the recipe needn't mention it", got)
+		}
+	})
+}
+
+// Under a daily limit, the jobs leave the users' share of the day, and no more.
+func TestBatchUnderADailyLimit(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		const usersShare = 20
+		g := gateway{tokens: 90_000, requests: 500, hasFullLimits: true}
+		g.adjustUsers = func(users *outgoing.Transport) {
+			users.Rule = bucket.MustRule(users.Rule.Name(), "90000/minute; 2000000/day calendar")
+		}
+		g.adjustJobs = func(users, jobs *outgoing.Transport) { jobs.Rule = users.Rule.LowPriority(usersShare) }
+		users, jobs := g.transports(node, answering(fine, http.NoBody))
+		answers := func(ctx context.Context, transport *outgoing.Transport) (n int) {
+			for g.ask(ctx, transport, question{prompt: 200, answer: 500}) == nil {
+				n++
+			}
+			return n
+		}
+		if got, want := answers(t.Context(), jobs), 1_600_000/700; got != want {
+			t.Errorf("%d jobs are done, want %d", got, want)
+		}
+		if got, want := answers(t.Context(), users), 400_000/700; got < want {
+			t.Errorf("afterwards %d users are served, want %d", got, want)
+		}
+	})
+}
+
+// Of stacked transports, only the innermost is settled.
+func TestSettleOfStackedTransports(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		inner, outer := modelTransport(node, "large"), modelTransport(node, "team")
+		inner.Base, outer.Base = answering(fine, http.NoBody), inner
+		if err := new(gateway).ask(t.Context(), outer, question{prompt: 100, answer: 5000}); err != nil {
+			t.Fatal(err)
+		}
+		for key, want := range map[string]int64{"large": 5100, "team": 600} {
+			if usage, err := node.Usage(t.Context(), inner.Rule, key); err != nil || usage.Limits[0].Used != want {
+				t.Errorf("Usage(%q) = %+v, %v; want %d used", key, usage.Limits, err, want)
+			}
+		}
+	})
+}
