@@ -43,8 +43,8 @@ func doOrRequeue(job string, do func(job string) error, requeue requeueFunc) err
 }
 
 // sendOrRequeue is doOrRequeue for a provider without HTTP.
-func sendOrRequeue(ctx context.Context, node *cluster.Node, provider *bucket.Rule, mail string, send func(mail string) error, requeue requeueFunc) error {
-	if d, err := node.Wait(ctx, provider, "smtp.example.com", 1); err != nil {
+func sendOrRequeue(ctx context.Context, node *cluster.Node, provider *bucket.Rule, host, mail string, send func(mail string) error, requeue requeueFunc) error {
+	if d, err := node.Wait(ctx, provider, host, 1); err != nil {
 		return requeue(mail, min(max(d.RetryAfter, time.Minute), time.Hour))
 	}
 	return send(mail)

@@ -25,9 +25,11 @@ type prompts int
 
 const shortPrompts, mixedPrompts, longPrompts prompts = 0, 10, 100
 
+const longestAnswer = 900
+
 // draw returns a question with a short prompt of about 200 tokens, or a long one of about 6,000.
 func (p prompts) draw(r *rand.Rand) question {
-	q := question{prompt: 100 + r.Int64N(200), answer: 100 + r.Int64N(800)}
+	q := question{prompt: 100 + r.Int64N(200), answer: 100 + r.Int64N(longestAnswer-100)}
 	if r.IntN(100) < int(p) {
 		q.prompt = 4000 + r.Int64N(4000)
 	}
@@ -36,9 +38,6 @@ func (p prompts) draw(r *rand.Rand) question {
 
 func (p prompts) meanTokens() float64 { return 200 + 5800*float64(p)/100 + 500 }
 
-// slowCall is the duration of the longest answer.
-const slowCall = 5 * time.Second
-
 // gateway is a service whose users need 40 % of the provider's scarcer limit, beside a batch.
 type gateway struct {
 	tokens, requests float64 // the provider's limits per minute
@@ -46,6 +45,7 @@ type gateway struct {
 	prompts          prompts
 
 	userCalls     float64 // the least length of a run; default 400
+	extraAnswer   int64   // the tokens by which the jobs' answers are longer than the users'
 	withoutBatch  bool
 	hasFullLimits bool // the rules have all of the provider's limits, instead of 80 %
 	losesLength   bool // the gateway passes bodies on without their ContentLength
@@ -63,6 +63,7 @@ func (g gateway) callsPerMinute() float64 { return min(g.requests, g.tokens/g.pr
 // raiseSlots returns the printed slots, or the calls per second times the seconds of a slow call if
 // that is more.
 func (g gateway) raiseSlots(printed *bucket.Rule) *bucket.Rule {
+	slowCall := question{answer: longestAnswer + g.extraAnswer}.duration()
 	return slotsRule(printed.Name(), max(float64(printed.Capacity()), g.callsPerMinute()*slowCall.Minutes()))
 }
 
@@ -80,7 +81,7 @@ func (g gateway) transports(node *cluster.Node, provider http.RoundTripper) (use
 	if g.adjustUsers != nil {
 		g.adjustUsers(users)
 	}
-	jobs = batchTransport(users)
+	jobs = batchTransport(users, g.extraAnswer)
 	jobs.Concurrent = g.raiseSlots(jobs.Concurrent)
 	if g.adjustJobs != nil {
 		g.adjustJobs(users, jobs)
@@ -163,7 +164,9 @@ func (g gateway) run(s *sim.Cluster) gatewayResult {
 	for worker := range workerCount {
 		workers.Go(func() {
 			for random := rand.New(rand.NewPCG(2, uint64(worker))); batch.Err() == nil; {
-				err := g.ask(batch, jobs[worker%len(jobs)], g.prompts.draw(random))
+				q := g.prompts.draw(random)
+				q.answer += g.extraAnswer
+				err := g.ask(batch, jobs[worker%len(jobs)], q)
 				if _, noTurn := errors.AsType[*outgoing.WaitError](err); noTurn {
 					_ = working(time.Minute)(batch) // all other jobs are requeued too
 				}

@@ -58,6 +58,11 @@ func TestBatchBesideUsersOnThreeReplicas(t *testing.T) {
 	})
 }
 
+// Jobs that write long texts need an estimate of their own, or they overdraw the limit while they run.
+func TestBatchWithLongAnswers(t *testing.T) {
+	gateway{tokens: 300_000, requests: 800, algorithm: "sliding minute", prompts: shortPrompts, extraAnswer: 4000}.check(t, wellServed)
+}
+
 // A provider that refills a token bucket lets a batch use all of its limits.
 func TestBatchUnderATokenBucket(t *testing.T) {
 	for _, requests := range []float64{60, 500} {

@@ -515,7 +515,7 @@ func TestFallbackToAnotherModel(t *testing.T) {
 
 func TestBackgroundCallsLetUsersPass(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
-		job := post(batchTransport(modelTransport(node, "large")), 0, 10_000, working(time.Second))
+		job := post(batchTransport(modelTransport(node, "large"), 0), 0, 10_000, working(time.Second))
 		user := post(modelTransport(node, "large"), 0, 10_000, working(0))
 		ctx, stop := context.WithCancel(t.Context())
 		var workers sync.WaitGroup
@@ -541,8 +541,8 @@ func TestBackgroundCallsLetUsersPass(t *testing.T) {
 // Five workers send 600 prompts, and every tenth is long. The short ones overtake it for minutes.
 func TestLongBackgroundPromptsGetTheirTurn(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
-		short := post(batchTransport(modelTransport(node, "large")), 0, 2_000, working(time.Second))
-		long := post(batchTransport(modelTransport(node, "large")), 0, 32_000, working(time.Second))
+		short := post(batchTransport(modelTransport(node, "large"), 0), 0, 2_000, working(time.Second))
+		long := post(batchTransport(modelTransport(node, "large"), 0), 0, 32_000, working(time.Second))
 		var started atomic.Int32
 		var workers sync.WaitGroup
 		for range 5 {

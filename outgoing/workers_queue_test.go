@@ -127,7 +127,7 @@ func withEachWorker(t *testing.T, rule *bucket.Rule, callsPerSecond float64, tes
 		},
 		"mail": func(q *jobQueue, node *cluster.Node) worker {
 			return func(ctx context.Context, mail string) error {
-				return sendOrRequeue(ctx, node, rule, mail, q.receive, q.requeue)
+				return sendOrRequeue(ctx, node, rule, "smtp.example.com", mail, q.receive, q.requeue)
 			}
 		},
 	} {
@@ -170,30 +170,44 @@ func TestBacklogNoticesARaisedQuota(t *testing.T) {
 	})
 }
 
-// Eight workers serve many accounts. One account has used up its day, and holds up no other.
-func TestUsedUpAccountHoldsNoWorker(t *testing.T) {
-	for _, daily := range []string{"200/day calendar", "200/day"} {
-		t.Run(daily, func(t *testing.T) {
-			sim.Run(t, func(s *sim.Cluster) {
-				q := newJobQueue(s.T)
-				transport := workersFor(s.StartAlone().Node, bucket.MustRule("provider", "2/second burst 1; "+daily), 2)
-				transport.MaxWait = time.Minute
-				time.Sleep(22 * time.Hour) // a turn after midnight comes within reach during the test
-				defer q.start(8, q.overHTTP(transport, 200*time.Millisecond))()
-				q.add(400, "busy")
-				const accounts, minutes = 10, 110
-				for range minutes {
-					for i := range accounts {
-						q.add(1, fmt.Sprint("account", i))
+// Eight workers serve many accounts. One account has a backlog beyond its limit, and holds up no other.
+func TestBusyAccountHoldsNoWorker(t *testing.T) {
+	workers := map[string]func(*jobQueue, *cluster.Node, *bucket.Rule) worker{
+		"HTTP": func(q *jobQueue, node *cluster.Node, rule *bucket.Rule) worker {
+			transport := workerTransport(node, rule)
+			transport.MaxWait, transport.Concurrent = time.Minute, nil
+			return q.overHTTP(transport, 200*time.Millisecond)
+		},
+		"mail": func(q *jobQueue, node *cluster.Node, rule *bucket.Rule) worker {
+			return func(ctx context.Context, account string) error {
+				ctx, cancel := context.WithTimeout(ctx, time.Minute)
+				defer cancel()
+				return sendOrRequeue(ctx, node, rule, account, account, q.receive, q.requeue)
+			}
+		},
+	}
+	for name, newWorker := range workers {
+		for _, limits := range []string{"2/second burst 1; 200/day calendar", "2/second burst 1; 200/day", "2/minute burst 1"} {
+			t.Run(name+"/"+limits, func(t *testing.T) {
+				sim.Run(t, func(s *sim.Cluster) {
+					q := newJobQueue(s.T)
+					time.Sleep(22 * time.Hour) // the test reaches the last hour before midnight
+					defer q.start(8, newWorker(q, s.StartAlone().Node, bucket.MustRule("provider", limits)))()
+					q.add(400, "busy")
+					const accounts, minutes = 10, 110
+					for range minutes {
+						for i := range accounts {
+							q.add(1, fmt.Sprint("account", i))
+						}
+						time.Sleep(time.Minute)
 					}
-					time.Sleep(time.Minute)
-				}
-				q.wantDone("busy", 200, 220)
-				for i := range accounts {
-					q.wantDone(fmt.Sprint("account", i), minutes-1, minutes)
-				}
+					q.wantDone("busy", 200, 225)
+					for i := range accounts {
+						q.wantDone(fmt.Sprint("account", i), minutes-1, minutes)
+					}
+				})
 			})
-		})
+		}
 	}
 }
 
@@ -257,22 +271,22 @@ func TestJobsOfAHandlerWaitLikeWorkers(t *testing.T) {
 // Handlers keep their own client, and pass a backlog at low priority.
 func TestHandlersPassABacklog(t *testing.T) {
 	const host = "api.example.com" // the handlers' key
-	for limit, perSecond := range map[string]float64{"1/second burst 1": 1, "20/second burst 1": 20, "300/minute": 5, "5 per 10s log": 0.5} {
+	for limit, perSecond := range map[string]float64{"1/second burst 1": 1, "20/second burst 1": 20, "300/minute": 5, "13/minute burst 5": 13.0 / 60, "5 per 10s log": 0.5} {
 		t.Run(limit, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				q, node := newJobQueue(s.T), s.StartAlone().Node
-				q.add(5000, host)
+				q.add(8000, host)
 				rule := bucket.MustRule("provider", limit)
 				defer q.start(60, q.overHTTP(workersFor(node, rule.LowPriority(20), perSecond), 200*time.Millisecond))()
 				call := inGateway(overHTTP(limit))(s.T, node, working(200*time.Millisecond))
 				began := time.Now()
 				for i := range 12 {
-					time.Sleep(11 * time.Second)
+					time.Sleep(23 * time.Second)
 					if err := call(s.Context()); err != nil {
 						s.Errorf("handler %d: %v", i, err)
 					}
 				}
-				q.wantDone(host, int(0.6*perSecond*time.Since(began).Seconds()), 5000)
+				q.wantDone(host, int(0.6*perSecond*time.Since(began).Seconds()), 8000)
 			})
 		})
 	}
