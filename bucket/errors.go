@@ -21,8 +21,8 @@ var (
 
 // Errors that a [Limiter] returns if it can't complete a valid call. They may be wrapped too.
 var (
-	// ErrNever is returned by Wait and AcquireWait when no wait would help: the request costs more
-	// than the capacity of a limit, or a limit is 0.
+	// ErrNever is returned by Wait, AcquireWait and AdmitJob when no wait would help: the request
+	// costs more than the capacity of a limit, or a limit is 0.
 	ErrNever = errors.New("bucket: the request can never pass")
 	// ErrQueueFull is returned by Wait when the request's turn is more than an hour away, and by
 	// AcquireWait when 10,000 callers on this replica already wait for the key.

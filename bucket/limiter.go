@@ -17,6 +17,7 @@ import (
 //	to give a charge back                        Refund, with its Receipt
 //	to charge a cost that is known afterwards    Take an estimate, then Settle its Receipt
 //	to charge or give back without a Receipt     Adjust
+//	to pace the jobs of a queue                  AdmitJob, then Wait for each call
 //
 // Limiter will gain methods, so it has an unexported one. To wrap a limiter, embed the interface,
 // and override the methods of interest. The embedded value must not be nil; for a fake, embed that
@@ -42,6 +43,9 @@ type Limiter interface {
 	Peek(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 	// Wait charges tokens to key, and blocks until it is the request's turn.
 	Wait(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
+	// AdmitJob returns 0 if a job from a queue can start, or the delay after which it should ask
+	// again. The job's calls will wait under the same rule and key. AdmitJob charges nothing.
+	AdmitJob(ctx context.Context, rule *Rule, key string, tokens int64) (time.Duration, error)
 
 	// Acquire counts a running request under a concurrency limit, until release is called.
 	Acquire(ctx context.Context, rule *Rule, key string) (release func(), d Decision, err error)

@@ -22,6 +22,7 @@
 //	to give a charge back                        Refund, with its receipt
 //	to charge a cost that is known afterwards    Take an estimate, then Settle its receipt
 //	to charge or give back without a receipt     Adjust
+//	to pace the jobs of a queue                  AdmitJob, then Wait for each call
 //
 // # How a request is decided
 //

@@ -93,6 +93,19 @@ func TestSettle(t *testing.T) {
 	}
 }
 
+// A job is postponed for as long as the test denies its calls, but from a second to an hour.
+func TestDeniedJobIsPostponed(t *testing.T) {
+	limiter, rule := buckettest.New(t), bucket.MustRule("provider", "10/hour")
+	for retryAfter, want := range map[time.Duration]time.Duration{0: time.Second, time.Minute: time.Minute, bucket.Day: time.Hour} {
+		limiter.DenyKey("provider", "busy", retryAfter)
+		for key, want := range map[string]time.Duration{"busy": want, "other": 0} {
+			if got, err := limiter.AdmitJob(t.Context(), rule, key, 1); err != nil || got != want || limiter.Charged("provider", key) != 0 {
+				t.Errorf("denied for %v: AdmitJob(%q) = %v, %v; want %v, and no charge", retryAfter, key, got, err, want)
+			}
+		}
+	}
+}
+
 // A request that passes free of charge stays free, as with a node.
 func TestFreeRequests(t *testing.T) {
 	for _, mode := range []bucket.Mode{bucket.Off, bucket.Shadow} {
@@ -215,6 +228,10 @@ func TestErrorsAreThoseOfANode(t *testing.T) {
 			{second(l.Settle(ctx, taken.Receipt, 2)), bucket.ErrNoDebt},
 			{second(l.Adjust(ctx, rate, "a", 1)), bucket.ErrNoDebt},
 			{second(l.Wait(ctx, rate, "a", 11)), bucket.ErrNever},
+			{second(l.AdmitJob(ctx, rate, "a", -1)), bucket.ErrBadCost},
+			{second(l.AdmitJob(ctx, rate, "a", 11)), bucket.ErrNever},
+			{second(l.AdmitJob(ctx, rate.LowPriority(20), "b", 8)), nil},
+			{second(l.AdmitJob(ctx, rate.LowPriority(20), "b", 9)), bucket.ErrNever},
 			{second(l.TakeAll(ctx, []bucket.Charge{{Rule: rate, Key: "a"}})), bucket.ErrBadCost},
 			{third(l.AcquireWait(ctx, slots, "a")), bucket.ErrNever},
 		} {

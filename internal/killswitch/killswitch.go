@@ -5,7 +5,8 @@
 //
 //   - concurrency limits, and rules that fail closed;
 //   - the calls of package outgoing;
-//   - Node.Wait, which paces the service's own work, unless a middleware waits for a client.
+//   - Node.Wait, which paces the service's own work, unless a middleware waits for a client;
+//   - Node.AdmitJob.
 package killswitch
 
 import (

@@ -57,6 +57,10 @@ func comparedCalls() map[string]comparedCall {
 			d, _ := l.Take(ctx, rule, key, cost)
 			return d, err
 		}),
+		"AdmitJob": func(w *world, cost int64) (string, error) {
+			delay, err := w.limiter().AdmitJob(w.Context(), w.ruleOfAnn(), "ann", cost)
+			return delay.String(), err
+		},
 		"Usage":   usage,
 		"InForce": func(w *world, _ int64) (string, error) { return w.limiter().InForce(w.ruleOfAnn(), "ann").Text(), nil },
 

@@ -1,0 +1,52 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
+	"github.com/shoal-dev/shoal/internal/store"
+)
+
+// A timetable gives the jobs of one key consecutive spans of time, across all replicas. It is a leaky
+// bucket whose tokens are microseconds, so the Delay of a Take is the beginning of a span.
+//
+// A timetable counts none of the rule's tokens, and is empty again within minutes. So a reset, a
+// pause or an override needn't change it, and users never see it.
+type timetable uint64
+
+// The timetables of a key. Replicas of different versions share them, so the numbers must not change.
+const (
+	starts  timetable = 1 // when jobs may start
+	returns timetable = 2 // when postponed jobs come back
+)
+
+// digest returns the digest of a key's timetable. It lies in the key's partition, so the timetable
+// has the key's owner, and its memory counts as that of the key's rule.
+func (t timetable) digest(key store.Digest) store.Digest {
+	return store.Digest{Hi: key.Hi, Lo: key.Lo ^ uint64(t)}
+}
+
+// capacityStep is the unit to which the capacity of a timetable is rounded up. Owners and streams
+// remember each distinct limit, so there must be few.
+const capacityStep = 100 * time.Millisecond
+
+// book books the next span of the given length, and returns the time until it begins. It books
+// nothing if that time would exceed maxDelay by more than capacityStep.
+func (j *job) book(ctx context.Context, t timetable, length, maxDelay time.Duration) (delay time.Duration, isBooked bool, err error) {
+	capacity := (maxDelay + length).Truncate(capacityStep) + capacityStep
+	rule, err := bucket.NewRule("timetable", []bucket.Limit{
+		{Count: time.Second.Microseconds(), Per: time.Second, Burst: capacity.Microseconds(), Algorithm: bucket.LeakyBucket},
+	})
+	if err != nil {
+		return 0, false, err
+	}
+	r := request{
+		Request:      store.Request{Op: store.Take, Rule: opaque.Rule(rule).Compiled, Digest: t.digest(j.digest), Tokens: length.Microseconds()},
+		resolvedRule: resolvedRule{rule: rule},
+		askedAt:      j.node.now(),
+	}
+	a, err := j.node.route(ctx, &r, singleRequest)
+	return a.verdict.Delay, a.verdict.Allowed, err
+}
