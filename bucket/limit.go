@@ -24,8 +24,9 @@ const (
 	// twice Count can pass within Per.
 	FixedWindow
 	// SlidingWindow counts the current window, and a share of the window before: the part within
-	// the last Per. So about Count tokens pass in every interval of length Per, and at most
-	// Count in each window. Count is at most 4294967295.
+	// the last Per. At most Count tokens pass in each window. With even traffic, about Count pass
+	// in every interval of length Per, but if a burst comes late in a window, up to twice as many.
+	// Count is at most 4294967295.
 	SlidingWindow
 	// SlidingLog remembers the time of each token. So at most Count tokens pass in every interval
 	// of length Per. Count is at most 1024, and each token takes 9 bytes of memory for the time

@@ -269,6 +269,23 @@ func TestSlidingWindowAtTheLimitsRate(t *testing.T) {
 	}
 }
 
+// A burst comes late in a window, and the client goes on as fast as it may. Almost twice the count
+// passes within one period.
+func TestSlidingWindowAfterALateBurst(t *testing.T) {
+	const count, period, burstAt = 2000, 2400e9, 2300e9
+	p := newPart(t, Spec{Kind: SlidingWindow, Count: count, Per: period})
+	s, _ := p.Take(State{}, 1, at(0)) // begins the window
+	passed := 0
+	for now := int64(burstAt); now < burstAt+period; now += 1e9 {
+		for next, wait := p.Take(s, 1, at(now)); wait == 0; next, wait = p.Take(s, 1, at(now)) {
+			s, passed = next, passed+1
+		}
+	}
+	if passed < 1.9*count || passed > 2*count {
+		t.Errorf("%d tokens pass in one period, want almost %d", passed, 2*count)
+	}
+}
+
 // The times in a log can be late by the delay of a message. A refund takes the nearest tokens.
 func TestSlidingLogRefundsTheNearestTokens(t *testing.T) {
 	p := newPart(t, Spec{Kind: SlidingLog, Count: 10, Per: 100})
