@@ -160,7 +160,7 @@ func (n *Node) AcquireWait(ctx context.Context, rule *bucket.Rule, key string) (
 		outcome, d.Allowed = Denied, false // even if the rule has just stopped being enforced
 	}
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("cluster: rule %q had no free slot in time: %w", rule.Name(), ctx.Err())
+		err = fmt.Errorf("cluster: no slot became free in time: %w", ctx.Err())
 	}
 	n.addDecision(rule, s.digest, path, outcome)
 	return release, d, err

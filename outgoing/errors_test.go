@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -57,8 +58,8 @@ func TestWaitErrorLeadsToItsCause(t *testing.T) {
 					t.Errorf("Err = %#v, want the limiter's own error", noTurn.Err)
 				}
 				text := err.Error()
-				if !strings.Contains(text, `(rule "`+tt.rule+`"`) || strings.Contains(text, key) {
-					t.Errorf("the error is %q; want the rule %q, and no key", text, tt.rule)
+				if !strings.Contains(text, `(rule "`+tt.rule+`"`) || strings.Count(text, `rule "`) != 1 || strings.Contains(text, key) {
+					t.Errorf("the error is %q; want the rule %q once, and no key", text, tt.rule)
 				}
 				if strings.Contains(text, tooLate) != noTurn.Timeout() {
 					t.Errorf("the error is %q; want %q only after a timeout", text, tooLate)
@@ -66,4 +67,23 @@ func TestWaitErrorLeadsToItsCause(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A call waits for a slot, and then gets no turn, although that alone would have come in time.
+func TestWaitErrorShowsTheTimeThatHadPassed(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		transport := &outgoing.Transport{
+			Limiter: node, MaxWait: 25 * time.Second,
+			Rule: bucket.MustRule("provider", "2/minute burst 1"), Concurrent: bucket.MustRule("calls", "1 concurrent"),
+		}
+		call := post(transport, 0, 0, working(15*time.Second))
+		go call(t.Context())
+		time.Sleep(time.Second)
+		err := call(t.Context())
+		for _, want := range []string{"the wait would be 15s", "allow a wait of 25s", "14s had passed"} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("the error is %q, want %q in it", err, want)
+			}
+		}
+	})
 }

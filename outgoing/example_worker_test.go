@@ -16,19 +16,18 @@ import (
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
-// workerTransport is for workers with a backlog, under a rule of 20 calls a second. Their http.Client
-// has no Timeout.
+// workerTransport is for workers with a backlog. Their http.Client has no Timeout.
 func workerTransport(node *cluster.Node, rule *bucket.Rule) *outgoing.Transport {
 	return &outgoing.Transport{
-		Limiter:    node,
-		Rule:       rule,
-		Concurrent: bucket.MustRule("provider jobs", "400 concurrent"), // 20 calls a second for 20 s
-		MaxWait:    time.Hour,
-		Timeout:    20 * time.Second, // begins at the turn
+		Limiter: node,
+		Rule:    rule, // or rule.LowPriority(20), if handlers share it
+		MaxWait: time.Hour,
+		Timeout: 20 * time.Second, // begins at the turn
 	}
 }
 
-// requeueFunc puts a job back into the queue, to be done after a delay.
+// requeueFunc puts a job back into the queue, to be done after a delay. That doesn't count as an
+// attempt.
 type requeueFunc func(job string, delay time.Duration) error
 
 // doOrRequeue does a job, or requeues it if it gets no turn. The delay is at least a minute, because
@@ -50,8 +49,9 @@ func sendOrRequeue(ctx context.Context, node *cluster.Node, provider *bucket.Rul
 	return send(mail)
 }
 
-// Eight workers start at once, and the quota has room for six jobs. Each job waits for its turn, and
-// only then its timeout begins. The other two go back into the queue.
+// A pool for one key needs only few workers: 20 calls a second × (5 s + the length of a call), so at
+// most about 100 here. Eight start at once, and the quota has room for six jobs. The other two go back
+// into the queue.
 func ExampleTransport_workers() {
 	var received, requeued atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { received.Add(1) }))

@@ -2,10 +2,13 @@ package outgoing_test
 
 import (
 	"context"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -136,6 +139,87 @@ func TestBatchUnderADailyLimit(t *testing.T) {
 			t.Errorf("afterwards %d users are served, want %d", got, want)
 		}
 	})
+}
+
+// A batch needs three days' tokens. Its workers requeue, so no job uses an attempt.
+func TestBatchOutlastsADailyLimit(t *testing.T) {
+	sim.Long(t)
+	withQueue(t, "60000/minute; 200000/day calendar", func(q *jobQueue, node *cluster.Node) {
+		users := modelTransport(node, "large")
+		users.Rule, users.Base = q.rule, q.transport(node).Base
+		jobs := batchTransport(users, 1100)
+		jobs.Rule = users.Rule.LowPriority(20)
+		q.timeout, q.callLength = time.Hour, 20*time.Second
+		q.add(300, job{host: busyHost, calls: 1})
+		q.start(int(jobs.Concurrent.Capacity()), requeueingWith(jobs))
+		if got := q.await(busyHost, 2*bucket.Day+2*time.Hour); got.failedAttempts > 0 || got.sentCalls != 300 {
+			q.Errorf("%d attempts have failed, and %d calls are sent; want 0 and 300", got.failedAttempts, got.sentCalls)
+		}
+	})
+}
+
+// A photo has far more bytes than tokens. Calls with photos are served under the printed cap on the
+// estimate, but not under one that is raised to a long prompt.
+func TestPhotosNeedTheCap(t *testing.T) {
+	served := func(change func(*outgoing.Transport)) (count int64) {
+		withNode(t, func(t *testing.T, node *cluster.Node) {
+			transport := modelTransport(node, "large")
+			change(transport)
+			ask := post(transport, 0, 300_000, working(5*time.Second))
+			c := callers{ctx: context.WithValue(t.Context(), http.ServerContextKey, &http.Server{})}
+			for range 100 {
+				c.begin(func(ctx context.Context) error {
+					_, err := askAndSettle(ctx, func(ctx context.Context, _ string) (answer completion, err error) {
+						answer.Usage.TotalTokens = 1200
+						return answer, ask(ctx)
+					})
+					return err
+				})
+				time.Sleep(2 * time.Second)
+			}
+			c.running.Wait()
+			count = c.answers.Load()
+		})
+		return count
+	}
+	printed := served(func(*outgoing.Transport) {})
+	raised := served(func(transport *outgoing.Transport) {
+		transport.Cost = func(r *http.Request) int64 { return min(r.ContentLength/4, 60_000) + 500 }
+	})
+	if printed != 100 || raised > 50 {
+		t.Errorf("%d of 100 calls are served with the printed cap, and %d with a raised one; want all, and at most half", printed, raised)
+	}
+}
+
+// Jobs make two calls. They must close the first response before the second call, or they hold all
+// slots and wait for each other.
+func TestJobClosesBeforeItsNextCall(t *testing.T) {
+	for _, closesLate := range []bool{false, true} {
+		withNode(t, func(t *testing.T, node *cluster.Node) {
+			users := modelTransport(node, "large")
+			users.Base = sender(func(r *http.Request) (*http.Response, error) {
+				time.Sleep(time.Second)
+				return answering(fine, io.NopCloser(strings.NewReader("an answer")))(r)
+			})
+			jobs, began := batchTransport(users, 0), time.Now()
+			workThrough(10, int(jobs.Concurrent.Capacity()), func(int) error {
+				for range 2 {
+					w, err := get(t.Context(), jobs)
+					if err != nil {
+						return err
+					}
+					defer w.Body.Close()
+					if !closesLate {
+						w.Body.Close()
+					}
+				}
+				return nil
+			})
+			if took := time.Since(began); (took > time.Minute) != closesLate {
+				t.Errorf("closing late: %t; the jobs take %v", closesLate, took)
+			}
+		})
+	}
 }
 
 // Of stacked transports, only the innermost is settled.

@@ -3,6 +3,7 @@ package outgoing_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -560,4 +561,30 @@ func TestLongBackgroundPromptsGetTheirTurn(t *testing.T) {
 		}
 		workers.Wait()
 	})
+}
+
+// A provider allows its limit in any period, and the calls' travel times vary. It refuses some calls
+// under a rule with the same limit, and none under one with 5 % less.
+func TestStrictProvider(t *testing.T) {
+	for _, perSecond := range []int{1, 20, 100} {
+		refusals := func(percent int) (refused int64) {
+			withNode(t, func(t *testing.T, node *cluster.Node) {
+				var count atomic.Int64
+				providers := bucket.MustRule("theirs", fmt.Sprint(perSecond, "/second log"))
+				call := overHTTP(fmt.Sprint(perSecond*percent, " per 100s burst 1"))(t, node, func(ctx context.Context) error {
+					time.Sleep(rand.N(30 * time.Millisecond))
+					if d, _ := node.Take(ctx, providers, "account", 1); !d.Allowed {
+						count.Add(1)
+					}
+					return nil
+				})
+				workThrough(300, 4*perSecond, func(int) error { return call(t.Context()) })
+				refused = count.Load()
+			})
+			return refused
+		}
+		if exact, less := refusals(100), refusals(95); exact == 0 || less > 0 {
+			t.Errorf("%d a second: the provider refuses %d calls at its limit, and %d at 5 %% less; want some, and 0", perSecond, exact, less)
+		}
+	}
 }

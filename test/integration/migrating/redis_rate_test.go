@@ -3,8 +3,6 @@
 package migrating
 
 import (
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -19,9 +17,7 @@ import (
 func TestRedisRate(t *testing.T) {
 	ctx, node := t.Context(), start()
 	defer node.Close()
-	socket := filepath.Join(t.TempDir(), "s")
-	program.Start(t, exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", "")).Printed("(?i)(ready to accept)")
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: socket})
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: program.StartRedis(t)})
 	defer client.Close()
 	old := redis_rate.NewLimiter(client)
 	limit, rule := redis_rate.Limit{Rate: 1, Burst: 5, Period: time.Hour}, bucket.MustRule("api", "1/hour burst 5")

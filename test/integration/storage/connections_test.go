@@ -11,14 +11,15 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 // All idle connections of the service's pool are closed from the other end, while the database is
 // healthy. The next use of the storage succeeds, whatever it is.
 func TestClosedIdleConnections(t *testing.T) {
-	server := newPostgres(t)
-	admin := connect(t, "pgx", server.url("root"))
+	server := postgres.New(t)
+	admin := connect(t, "pgx", server.URL("root"))
 	execute(t, admin, "CREATE USER service SUPERUSER")
 	proxy := startProxy(t, server)
 	terminate := func(t *testing.T) {
@@ -32,7 +33,7 @@ func TestClosedIdleConnections(t *testing.T) {
 		name, url string
 		closeAll  func(*testing.T)
 	}{
-		{"the server closes sockets", server.url("service"), terminate},
+		{"the server closes sockets", server.URL("service"), terminate},
 		{"the server closes TCP connections", proxy.url("service"), terminate},
 		{"a proxy resets TCP connections", proxy.url("service"), func(*testing.T) { proxy.resetAll() }},
 	} {
@@ -82,7 +83,7 @@ func fillPool(t *testing.T, db *sql.DB, n int) {
 
 // The service holds the pool's only connection while it is closed, and returns it to a waiting Save.
 func TestClosedConnectionOfAFullPool(t *testing.T) {
-	proxy := startProxy(t, newPostgres(t))
+	proxy := startProxy(t, postgres.New(t))
 	for _, driver := range []string{"pgx", "postgres"} {
 		t.Run(driver, func(t *testing.T) {
 			db := connect(t, driver, proxy.url("root"))
@@ -103,11 +104,11 @@ func TestClosedConnectionOfAFullPool(t *testing.T) {
 // A start tries to connect only once. Each further attempt could wait for a timeout of the driver, or
 // count as another failed login.
 func TestFailedConnectionIsNotRepeated(t *testing.T) {
-	server := newPostgres(t)
-	execute(t, connect(t, "pgx", server.url("root")), "CREATE USER service PASSWORD 'right'")
-	must(t, os.WriteFile(server.dir+"/data/pg_hba.conf", []byte("local all root trust\nlocal all service password\n"), 0o600))
-	server.crash()
-	server.start()
+	server := postgres.New(t)
+	execute(t, connect(t, "pgx", server.URL("root")), "CREATE USER service PASSWORD 'right'")
+	must(t, os.WriteFile(server.Dir+"/data/pg_hba.conf", []byte("local all root trust\nlocal all service password\n"), 0o600))
+	server.Crash()
+	server.Start()
 	proxy := startProxy(t, server)
 	for _, driver := range []string{"pgx", "postgres"} {
 		for name, tt := range map[string]struct{ url, want string }{
@@ -130,10 +131,10 @@ func TestFailedConnectionIsNotRepeated(t *testing.T) {
 
 // An error on a working connection costs the service no other connection.
 func TestStandbyKeepsIdleConnections(t *testing.T) {
-	server := newPostgres(t)
-	execute(t, connect(t, "pgx", server.url("root")), sqlstorage.PostgreSQL.Schema())
-	server.restartAsStandby()
-	db := connect(t, "postgres", server.url("root")) // on a standby, lib/pq fails to begin the transaction
+	server := postgres.New(t)
+	execute(t, connect(t, "pgx", server.URL("root")), sqlstorage.PostgreSQL.Schema())
+	server.RestartAsStandby()
+	db := connect(t, "postgres", server.URL("root")) // on a standby, lib/pq fails to begin the transaction
 	s := open(t, db, sqlstorage.PostgreSQL)
 	fillPool(t, db, 25)
 	if err := s.Save(t.Context(), "blob", nil); !strings.Contains(fmt.Sprint(err), "during recovery") {

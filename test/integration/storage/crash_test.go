@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
@@ -29,17 +30,17 @@ const (
 
 // First PostgreSQL crashes under traffic, and later all three sidecars do. PgBouncer is in between.
 func TestQuotasOutliveCrashes(t *testing.T) {
-	db := newPostgres(t)
-	s := newSidecars(t, db.startPgBouncer())
+	db := postgres.New(t)
+	s := newSidecars(t, startPgBouncer(t, db))
 	s.start()
 	for range customers {
 		s.charge()
 	}
 
-	db.crash()
+	db.Crash()
 	s.chargeFor(*outage)
 	s.awaitLog("snapshots can't be saved")
-	db.start()
+	db.Start()
 	s.awaitLog("snapshots can be saved again")
 	t.Logf("%d requests passed in an outage of %v", s.requests-customers, *outage)
 

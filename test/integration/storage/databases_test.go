@@ -13,27 +13,28 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 )
 
 func TestPostgreSQL(t *testing.T) {
-	server := newPostgres(t)
-	execute(t, connect(t, "pgx", server.url("root")), "CREATE USER service", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+	server := postgres.New(t)
+	execute(t, connect(t, "pgx", server.URL("root")), "CREATE USER service", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
 	for _, driver := range []string{"pgx", "postgres"} {
 		t.Run(driver, func(t *testing.T) {
-			db := connect(t, driver, server.url("root"))
+			db := connect(t, driver, server.URL("root"))
 			testDatabase(t, db, sqlstorage.PostgreSQL)
-			testFewRights(t, db, connect(t, driver, server.url("service")), sqlstorage.PostgreSQL)
+			testFewRights(t, db, connect(t, driver, server.URL("service")), sqlstorage.PostgreSQL)
 
 			// A service starts for the first time during an outage.
-			server.crash()
-			s, err := sqlstorage.Open(t.Context(), connect(t, driver, server.url("root")), sqlstorage.PostgreSQL, "api")
+			server.Crash()
+			s, err := sqlstorage.Open(t.Context(), connect(t, driver, server.URL("root")), sqlstorage.PostgreSQL, "api")
 			must(t, err)
 			if _, err := s.Load(t.Context(), "blob"); err == nil || errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("an outage looks like a missing blob: %v", err)
 			}
-			server.start()
+			server.Start()
 			testRestart(t, s)
-			execute(t, connect(t, driver, server.url("root")), dropTable)
+			execute(t, connect(t, driver, server.URL("root")), dropTable)
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -69,20 +70,20 @@ func testReadOnlyConnection(t *testing.T, db *sql.DB) {
 
 // The database's name leads to a standby for a while. Connections to it stay open afterwards.
 func TestSavingResumesAfterAStandby(t *testing.T) {
-	primary, standby := newPostgres(t), newPostgres(t)
-	execute(t, connect(t, "pgx", standby.url("root")), sqlstorage.PostgreSQL.Schema())
-	standby.restartAsStandby()
+	primary, standby := postgres.New(t), postgres.New(t)
+	execute(t, connect(t, "pgx", standby.URL("root")), sqlstorage.PostgreSQL.Schema())
+	standby.RestartAsStandby()
 	for _, driver := range []string{"pgx", "postgres"} {
 		t.Run(driver, func(t *testing.T) {
-			name := postgres{dir: primary.dir + "/" + driver}
-			must(t, os.Symlink(standby.dir, name.dir))
-			s := open(t, connect(t, driver, name.url("root")), sqlstorage.PostgreSQL)
+			name := postgres.Server{Dir: primary.Dir + "/" + driver}
+			must(t, os.Symlink(standby.Dir, name.Dir))
+			s := open(t, connect(t, driver, name.URL("root")), sqlstorage.PostgreSQL)
 			if s.Save(t.Context(), "blob", nil) == nil {
 				t.Error("the standby isn't read-only")
 			}
 			wantNames(t, s)
-			must(t, os.Remove(name.dir))
-			must(t, os.Symlink(primary.dir, name.dir))
+			must(t, os.Remove(name.Dir))
+			must(t, os.Symlink(primary.Dir, name.Dir))
 			_ = s.Save(t.Context(), "blob", nil) // may still get the old connection
 			must(t, s.Save(t.Context(), "blob", nil))
 		})

@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 )
 
 // An application and the storage share a pooler. Neither's statements may run with the other's
 // arguments.
 func TestPoolerMixesNoStatements(t *testing.T) {
-	url := newPostgres(t).startPgBouncer()
+	url := startPgBouncer(t, postgres.New(t))
 	unprepared := url + "&default_query_exec_mode=exec"
 	for name, tt := range map[string]struct{ driver, source string }{
 		"pq":                 {"postgres", url},

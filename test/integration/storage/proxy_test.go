@@ -7,6 +7,8 @@ import (
 	"net"
 	"sync"
 	"testing"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 )
 
 // proxy passes TCP connections to a server's socket, like a load balancer.
@@ -17,7 +19,7 @@ type proxy struct {
 	clients []*net.TCPConn
 }
 
-func startProxy(t *testing.T, server *postgres) *proxy {
+func startProxy(t *testing.T, server *postgres.Server) *proxy {
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	must(t, err)
 	p := &proxy{address: listener.Addr().String()}
@@ -31,7 +33,7 @@ func startProxy(t *testing.T, server *postgres) *proxy {
 			p.mu.Lock()
 			p.clients = append(p.clients, client)
 			p.mu.Unlock()
-			running.Go(func() { relay(client, server.dir+"/.s.PGSQL.5432") })
+			running.Go(func() { relay(client, server.Dir+"/.s.PGSQL.5432") })
 		}
 	})
 	t.Cleanup(func() {

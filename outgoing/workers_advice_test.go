@@ -1,0 +1,264 @@
+package outgoing_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// These tests follow single sentences of "Workers" and "Job queues" in docs/recipes.md, with other
+// numbers than the printed ones. TestBacklogs has the speed of both recipes.
+
+// withQueue runs a test with an empty job queue and a standalone replica.
+func withQueue(t *testing.T, limits string, test func(*jobQueue, *cluster.Node)) {
+	sim.Run(t, func(s *sim.Cluster) { test(newJobQueue(s, limits), s.StartAlone().Node) })
+}
+
+// withEachWorker runs a test with each of the printed workers.
+func withEachWorker(t *testing.T, limits string, test func(*jobQueue, *cluster.Node, worker)) {
+	for name, recipe := range map[string]workerRecipe{"HTTP": requeueing, "mail": mailing, "AdmitJob": admitting} {
+		t.Run(name, func(t *testing.T) {
+			withQueue(t, limits, func(q *jobQueue, node *cluster.Node) { test(q, node, recipe(q, node)) })
+		})
+	}
+}
+
+// The jobs that exceed a daily quota are done on the next day.
+func TestBacklogOutlastsADailyQuota(t *testing.T) {
+	sim.Long(t)
+	withEachWorker(t, "10/second burst 1; 2500/day calendar", func(q *jobQueue, _ *cluster.Node, work worker) {
+		time.Sleep(20 * time.Hour)
+		q.add(3000, job{host: busyHost, calls: 1})
+		q.start(fewWorkers(10, usualCall), work)
+		time.Sleep(3 * time.Hour)
+		q.wantDone(busyHost, 2500, 2500)
+		time.Sleep(time.Hour + 6*time.Minute)
+		q.wantDone(busyHost, 3000, 3000)
+	})
+}
+
+// An operator raises a used-up monthly quota, and the jobs don't wait for the next month.
+func TestBacklogNoticesARaisedQuota(t *testing.T) {
+	withEachWorker(t, "5/second burst 1; quota = 200/month calendar", func(q *jobQueue, node *cluster.Node, work worker) {
+		q.add(1000, job{host: busyHost, calls: 1})
+		q.start(fewWorkers(5, usualCall), work)
+		time.Sleep(90 * time.Minute)
+		q.wantDone(busyHost, 200, 200)
+		raise := cluster.Override{Rule: "provider", AllKeys: true, Change: "quota = 2000/month calendar", Until: time.Now().Add(bucket.Day), By: "ann"}
+		if _, err := node.Override(q.Context(), raise); err != nil {
+			q.Fatal(err)
+		}
+		time.Sleep(time.Hour)
+		q.wantDone(busyHost, 1000, 1000)
+	})
+}
+
+// One pool serves many accounts. One account has a backlog beyond its limit, and holds up no other.
+func TestBusyAccountHoldsNoWorker(t *testing.T) {
+	for _, limits := range []string{"2/second burst 1; 200/day calendar", "2/second burst 1; 200/day", "2/minute burst 1"} {
+		t.Run(limits, func(t *testing.T) {
+			withQueue(t, limits, func(q *jobQueue, node *cluster.Node) {
+				time.Sleep(22 * time.Hour) // the test reaches the last hour before midnight
+				q.timeout = 0
+				q.start(2*10+1, admitting(q, node))
+				q.add(400, job{host: busyHost, calls: 1})
+				const accounts, minutes = 10, 110
+				for range minutes {
+					for i := range accounts {
+						q.add(1, job{host: fmt.Sprint("account", i), calls: 1})
+					}
+					time.Sleep(time.Minute)
+				}
+				q.wantDone(busyHost, 200, 225)
+				for i := range accounts {
+					q.wantLatency(fmt.Sprint("account", i), 10*time.Second)
+				}
+			})
+		})
+	}
+}
+
+// Few workers suffice for the whole rate, even if every call takes almost its whole timeout.
+func TestSlowCallsKeepTheRate(t *testing.T) {
+	for _, perMinute := range []int{2, 120, 1200} {
+		for _, length := range []time.Duration{time.Second, 19 * time.Second} {
+			t.Run(fmt.Sprint(perMinute, " of ", length), func(t *testing.T) {
+				withQueue(t, fmt.Sprint(perMinute, "/minute burst 1"), func(q *jobQueue, node *cluster.Node) {
+					q.callLength = length
+					q.add(2*perMinute, job{host: busyHost, calls: 1})
+					q.start(fewWorkers(float64(perMinute)/60, length), requeueing(q, node))
+					q.wantLatency(busyHost, 2*time.Minute+length)
+				})
+			})
+		}
+	}
+}
+
+// A handler starts 100 calls that outlive it. With the workers' transport, none fails.
+func TestJobsOfAHandlerWaitLikeWorkers(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		handler := context.WithValue(t.Context(), http.ServerContextKey, &http.Server{})
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(handler), 10*time.Minute)
+		defer cancel()
+		call := post(workerTransport(node, bucket.MustRule("provider", "2/second burst 1")), 0, 0, working(time.Second))
+		if unsent := workThrough(100, 100, func(int) error { return call(ctx) }); unsent > 0 {
+			t.Errorf("%d calls got no turn, want 0", unsent)
+		}
+	})
+}
+
+// Handlers keep their own client, and pass a backlog at low priority.
+func TestHandlersPassABacklog(t *testing.T) {
+	for limit, perSecond := range map[string]float64{"1/second burst 1": 1, "20/second burst 1": 20, "300/minute": 5, "13/minute burst 5": 13.0 / 60, "5 per 10s log": 0.5} {
+		for workers, recipe := range map[int]workerRecipe{fewWorkers(perSecond, usualCall): requeueing, 200: admitting} {
+			t.Run(fmt.Sprint(limit, "/", workers), func(t *testing.T) {
+				if perSecond > 1 {
+					sim.Long(t)
+				}
+				withQueue(t, limit+"; low priority 20%", func(q *jobQueue, node *cluster.Node) {
+					jobs := int(400 * perSecond)
+					q.add(jobs, job{host: busyHost, calls: 1})
+					q.start(workers, recipe(q, node))
+					call := inGateway(overHTTP(limit))(q.T, node, working(usualCall))
+					began := time.Now()
+					for i := range 12 {
+						time.Sleep(23 * time.Second)
+						if err := call(q.Context()); err != nil {
+							q.Errorf("handler %d: %v", i, err)
+						}
+					}
+					q.wantDone(busyHost, int(0.6*perSecond*time.Since(began).Seconds()), jobs-1)
+				})
+			})
+		}
+	}
+}
+
+// Three syncs need minutes, and have one each time. They resume and requeue themselves, so they use no
+// attempt.
+func TestLongJobResumes(t *testing.T) {
+	for _, limits := range []string{"20/second burst 1", "2/second burst 1", "300/minute fixed"} {
+		t.Run(limits, func(t *testing.T) {
+			withQueue(t, limits, func(q *jobQueue, node *cluster.Node) {
+				q.add(3, job{host: busyHost, calls: 3000, resumes: true})
+				q.start(100, admitting(q, node))
+				if got := q.await(busyHost, 90*time.Minute); got.failedAttempts > 0 || got.sentCalls != got.neededCalls {
+					q.Errorf("%d attempts have failed, and %d calls are sent; want 0 and %d", got.failedAttempts, got.sentCalls, got.neededCalls)
+				}
+			})
+		})
+	}
+}
+
+// A job that can't resume needs more than its minute. It uses up its attempts, so the queue shows it.
+func TestTooLongJobFails(t *testing.T) {
+	withQueue(t, "1/second burst 1", func(q *jobQueue, node *cluster.Node) {
+		q.add(1, job{host: busyHost, calls: 100})
+		q.start(100, admitting(q, node))
+		time.Sleep(time.Hour)
+		if got := q.stats(busyHost); got.done > 0 || got.failedAttempts < 5 || got.sentCalls > 60*got.failedAttempts {
+			q.Errorf("%d attempts have failed after %d calls, want one for every 60 calls", got.failedAttempts, got.sentCalls)
+		}
+	})
+}
+
+// Long jobs keep a key busy for 20 minutes. Short jobs start meanwhile only if the long ones have a low
+// priority.
+func TestShortJobsBesideLongOnes(t *testing.T) {
+	for priority, wantDone := range map[string]int{"": 0, "; low priority 20%": 10} {
+		t.Run(priority, func(t *testing.T) {
+			withQueue(t, "1/second burst 1", func(short *jobQueue, node *cluster.Node) {
+				long := newJobQueue(short.Cluster, "1/second burst 1"+priority)
+				long.timeout = 0
+				long.add(6, job{host: busyHost, calls: 200})
+				long.start(6, requeueing(long, node))
+				time.Sleep(time.Minute)
+				short.add(10, job{host: busyHost, calls: 3})
+				short.start(100, admitting(short, node))
+				time.Sleep(time.Minute)
+				short.wantDone(busyHost, wantDone, wantDone)
+			})
+		})
+	}
+}
+
+// AdmitJob doesn't see a concurrency limit, so the pool has no more workers than that has slots.
+func TestJobsUnderAConcurrencyLimit(t *testing.T) {
+	withQueue(t, "50/second burst 1", func(q *jobQueue, node *cluster.Node) {
+		const slots = 4
+		q.callLength = 2 * time.Second
+		transport := q.transport(node)
+		transport.Concurrent = slotsRule("calls", slots)
+		q.add(200, job{host: busyHost, calls: 3})
+		q.start(slots, admittingWith(transport))
+		q.wantLatency(busyHost, 200*3*q.callLength/slots+10*time.Second)
+	})
+}
+
+// The example's pool does every job of a command. One account uses up its window several times, and
+// holds up no other.
+func TestPlainPool(t *testing.T) {
+	withQueue(t, "2/second burst 1; 200/hour fixed", func(q *jobQueue, node *cluster.Node) {
+		q.maxWait = time.Minute
+		accounts := slices.Repeat([]string{busyHost}, 200)
+		for i := range 400 {
+			accounts = append(accounts, fmt.Sprint("account", i))
+		}
+		transport, began := q.transport(node), time.Now()
+		var done atomic.Int64
+		p := pool{workers: 2*10 + 1, transport: transport, do: func(ctx context.Context, account string) error {
+			if account != busyHost && time.Since(began) > 2*time.Minute {
+				q.Errorf("the job for %s starts after %v, want within 2 minutes", account, time.Since(began))
+			}
+			err := (&job{host: account, calls: 3}).do(ctx, transport)
+			if err == nil {
+				done.Add(1)
+			}
+			return err
+		}}
+		if err := p.run(q.Context(), accounts); err != nil || done.Load() != 600 || time.Since(began) > 4*time.Hour {
+			q.Errorf("run() = %v after %v, with %d jobs done; want nil within 4 hours, and 600", err, time.Since(began), done.Load())
+		}
+
+		ctx, cancel := context.WithTimeout(q.Context(), time.Minute)
+		defer cancel()
+		began = time.Now()
+		if err := p.run(ctx, accounts[:200]); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Minute {
+			q.Errorf("run() = %v after %v, want the context's error after a minute", err, time.Since(began))
+		}
+	})
+}
+
+// The quota ends between a POST and its redirect. The job is requeued although the provider has
+// taken the order, which is why jobs must be idempotent.
+func TestRequeuedJobMayHaveHadItsEffect(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		var orders, requeued atomic.Int64
+		transport := workerTransport(node, bucket.MustRule("provider", "1/day calendar"))
+		transport.Base = sender(func(r *http.Request) (*http.Response, error) {
+			orders.Add(1)
+			return answering(tryResult(http.StatusSeeOther, "Location", "/orders/1"), http.NoBody)(r)
+		})
+		order := func(url string) error {
+			_, err := (&http.Client{Transport: transport}).Post(url, "", strings.NewReader("a book"))
+			return err
+		}
+		err := doOrRequeue("https://api.example.com/orders", order, func(string, time.Duration) error {
+			requeued.Add(1)
+			return nil
+		})
+		if err != nil || orders.Load() != 1 || requeued.Load() != 1 {
+			t.Errorf("doOrRequeue() = %v, with %d orders and %d requeued; want nil, 1 and 1", err, orders.Load(), requeued.Load())
+		}
+	})
+}

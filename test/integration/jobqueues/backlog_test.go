@@ -1,0 +1,173 @@
+//go:build programs
+
+package jobqueues_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hibiken/asynq"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/riverqueue/river"
+	"github.com/riverqueue/river/riverdriver/riverpgxv5"
+	"github.com/riverqueue/river/rivermigrate"
+
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+// Without AdmitJob, all jobs start at once. Each call then waits 12 s, so no job gets to its third.
+const (
+	backlogJobs = 240
+	jobTimeout  = 20 * time.Second
+)
+
+func TestRiverWorksOffABacklog(t *testing.T) {
+	t.Parallel()
+	ctx, p := t.Context(), startProvider(t)
+	pool, err := pgxpool.New(ctx, postgres.New(t).URL("root"))
+	must(t, err)
+	defer pool.Close()
+	migrator, err := rivermigrate.New(riverpgxv5.New(pool), &rivermigrate.Config{Logger: slog.New(slog.DiscardHandler)})
+	must(t, err)
+	_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
+	must(t, err)
+
+	config := riverConfig(startNode(t))
+	config.JobTimeout = jobTimeout
+	client, err := river.NewClient(riverpgxv5.New(pool), config)
+	must(t, err)
+	for _, args := range p.jobs(backlogJobs) {
+		_, err := client.Insert(ctx, args, nil)
+		must(t, err)
+	}
+	must(t, client.Start(ctx))
+	defer client.StopAndCancel(ctx)
+
+	count := func(condition string) (jobs int) {
+		must(t, pool.QueryRow(ctx, "SELECT count(*) FROM river_job WHERE "+condition).Scan(&jobs))
+		return jobs
+	}
+	program.AwaitTrue(t, "all jobs to be done", func() bool {
+		if failed := count("errors IS NOT NULL OR attempt > 1"); failed > 0 {
+			t.Fatalf("%d jobs have used an attempt, want 0", failed)
+		}
+		return count("state = 'completed'") == backlogJobs
+	})
+	if count("metadata ? 'snoozes'") == 0 {
+		t.Error("no job was postponed, so the backlog is too short")
+	}
+	p.wantEachCallOnce(backlogJobs)
+}
+
+func TestAsynqWorksOffABacklog(t *testing.T) {
+	t.Parallel()
+	if postponed := runAsynq(t, backlogJobs, asynq.Timeout(jobTimeout)); postponed == 0 {
+		t.Error("no task was postponed, so the backlog is too short")
+	}
+}
+
+// asynq would archive a task without retries if it were postponed.
+func TestAsynqRunsALastTry(t *testing.T) {
+	t.Parallel()
+	runAsynq(t, 40, asynq.MaxRetry(0))
+}
+
+// runAsynq works off a backlog, and returns how often a task was postponed.
+func runAsynq(t *testing.T, tasks int, option asynq.Option) (postponed int64) {
+	p, redis := startProvider(t), asynq.RedisClientOpt{Network: "unix", Addr: program.StartRedis(t)}
+	client := asynq.NewClient(redis)
+	defer client.Close()
+	for _, args := range p.jobs(tasks) {
+		payload, err := json.Marshal(args)
+		must(t, err)
+		_, err = client.Enqueue(asynq.NewTask("sync", payload), option, asynq.Retention(time.Hour))
+		must(t, err)
+	}
+
+	var putBack atomic.Int64
+	config := asynqConfig()
+	config.LogLevel = asynq.WarnLevel
+	config.ErrorHandler = asynq.ErrorHandlerFunc(func(context.Context, *asynq.Task, error) { putBack.Add(1) })
+	server := asynq.NewServer(redis, config)
+	must(t, server.Start(newSyncHandler(startNode(t))))
+	defer server.Shutdown()
+
+	inspector := asynq.NewInspector(redis)
+	defer inspector.Close()
+	program.AwaitTrue(t, "all tasks to be done", func() bool {
+		queue, err := inspector.GetQueueInfo("default")
+		must(t, err)
+		if queue.FailedTotal > 0 || queue.Archived > 0 {
+			t.Fatalf("%d tries have failed, and %d tasks are archived; want neither", queue.FailedTotal, queue.Archived)
+		}
+		return queue.Completed == tasks
+	})
+	p.wantEachCallOnce(tasks)
+	return putBack.Load()
+}
+
+// provider counts the calls for each path.
+type provider struct {
+	t   *testing.T
+	url string
+
+	mu    sync.Mutex
+	calls map[string]int
+}
+
+func startProvider(t *testing.T) *provider {
+	p := &provider{t: t, calls: map[string]int{}}
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.calls[r.URL.Path]++
+	}))
+	t.Cleanup(server.Close)
+	p.url = server.URL
+	return p
+}
+
+func (p *provider) jobs(count int) (jobs []SyncArgs) {
+	for i := range count {
+		jobs = append(jobs, SyncArgs{Account: "acme", URL: fmt.Sprint(p.url, "/orders/", i)})
+	}
+	return jobs
+}
+
+func (p *provider) wantEachCallOnce(jobs int) {
+	p.t.Helper()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.calls) != 3*jobs {
+		p.t.Errorf("the provider got %d different calls, want %d", len(p.calls), 3*jobs)
+	}
+	for path, count := range p.calls {
+		if count > 1 {
+			p.t.Errorf("the provider got %s %d times, want once", path, count)
+		}
+	}
+}
+
+func startNode(t *testing.T) *cluster.Node {
+	node, err := cluster.Start(t.Context(), cluster.Config{})
+	must(t, err)
+	t.Cleanup(func() { _ = node.Close() })
+	return node
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

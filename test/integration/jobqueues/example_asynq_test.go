@@ -1,0 +1,72 @@
+package jobqueues_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hibiken/asynq"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// This file lets asynq work at a provider's pace. example_provider_test.go has the transport and the job.
+
+// postponedError puts a task back into its queue. If you have an ErrorHandler, let it ignore this error.
+type postponedError struct{ delay time.Duration }
+
+func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.delay) }
+
+// asynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
+func asynqConfig() asynq.Config {
+	return asynq.Config{
+		// All replicas together need more workers than the busy accounts have calls in 10 s.
+		Concurrency: 300,
+		IsFailure: func(err error) bool { // a postponed task uses no retry
+			_, isPostponed := errors.AsType[*postponedError](err)
+			return !isPostponed
+		},
+		RetryDelayFunc: func(retried int, err error, task *asynq.Task) time.Duration {
+			if postponed, ok := errors.AsType[*postponedError](err); ok {
+				return postponed.delay
+			}
+			return asynq.DefaultRetryDelayFunc(retried, err, task)
+		},
+	}
+}
+
+// syncHandler starts a task only if the provider can serve it, and postpones it otherwise.
+type syncHandler struct{ syncer }
+
+func newSyncHandler(node bucket.Limiter) *syncHandler {
+	return &syncHandler{syncer{node, newTransport(node)}}
+}
+
+func (h *syncHandler) ProcessTask(ctx context.Context, task *asynq.Task) error {
+	var args SyncArgs
+	if err := json.Unmarshal(task.Payload(), &args); err != nil {
+		return fmt.Errorf("%w: %w", err, asynq.SkipRetry)
+	}
+	if isLastTry(ctx) {
+		// After its last try, asynq archives a task even if IsFailure says no. So run it now. With
+		// MaxRetry(0) that is every try, so allow tasks at least one retry.
+		return h.sync(ctx, args)
+	}
+	// The transport's key is the URL's host, unless you set Key.
+	delay, err := h.node.AdmitJob(ctx, h.transport.Rule, args.Account, 1)
+	if err != nil {
+		return err
+	}
+	if delay > 0 {
+		return &postponedError{delay}
+	}
+	return h.sync(ctx, args)
+}
+
+func isLastTry(ctx context.Context) bool {
+	retried, _ := asynq.GetRetryCount(ctx)
+	maxRetry, _ := asynq.GetMaxRetry(ctx)
+	return retried >= maxRetry
+}

@@ -1,0 +1,43 @@
+package jobqueues_test
+
+import (
+	"context"
+
+	"github.com/riverqueue/river"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// This file lets River work at a provider's pace. example_provider_test.go has the transport and the job.
+
+// Kind names the job for River.
+func (SyncArgs) Kind() string { return "sync" }
+
+// SyncWorker starts a job only if the provider can serve it, and snoozes it otherwise.
+type SyncWorker struct {
+	river.WorkerDefaults[SyncArgs]
+	syncer
+}
+
+func (w *SyncWorker) Work(ctx context.Context, job *river.Job[SyncArgs]) error {
+	// The transport's key is the URL's host, unless you set Key.
+	delay, err := w.node.AdmitJob(ctx, w.transport.Rule, job.Args.Account, 1)
+	if err != nil {
+		return err
+	}
+	if delay > 0 {
+		return river.JobSnooze(delay) // counts no attempt
+	}
+	return w.sync(ctx, job.Args)
+}
+
+// riverConfig returns the argument for river.NewClient. Stop that client before you close the node.
+func riverConfig(node bucket.Limiter) *river.Config {
+	workers := river.NewWorkers()
+	river.AddWorker(workers, &SyncWorker{syncer: syncer{node, newTransport(node)}})
+	return &river.Config{
+		Workers: workers,
+		// All replicas together need more workers than the busy accounts have calls in 10 s.
+		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 300}},
+	}
+}
