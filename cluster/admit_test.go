@@ -16,8 +16,8 @@ import (
 
 // TestBacklogs in package outgoing shows how AdmitJob paces whole backlogs.
 
-// askAtOnce asks for many jobs at once, spread over the nodes. It returns when those that start do so,
-// and the delays of the others, both sorted. A job that starts makes one call.
+// askAtOnce asks for many jobs at once, spread over the nodes. It returns the times at which jobs
+// start, and the delays of the others, both sorted. A job that starts makes one call.
 func askAtOnce(t *testing.T, nodes []*Node, rule *bucket.Rule, jobs int) (startTimes, delays []time.Duration) {
 	var mu sync.Mutex
 	var asking sync.WaitGroup
@@ -48,10 +48,14 @@ func askAtOnce(t *testing.T, nodes []*Node, rule *bucket.Rule, jobs int) (startT
 }
 
 // Jobs start at the pace of the calls for 6 s. The next ones come back at that pace for 5 minutes, and
-// the rest in the second half of that time. Afterwards, the key has no more buckets than its own.
+// the rest in the second half of that time. That takes two more buckets, which end with the backlog.
 func TestAdmitJobSpacesStartsAndReturns(t *testing.T) {
-	simulate(t, 3, func(t *testing.T, nodes []*Node) {
-		rule := bucket.MustRule("provider", "1/second burst 1")
+	testSpacing(t, 3, bucket.MustRule("provider", "1/second burst 1"))
+	testSpacing(t, 1, bucket.MustRule("provider", "60/minute leaky"))
+}
+
+func testSpacing(t *testing.T, replicas int, rule *bucket.Rule) {
+	simulate(t, replicas, func(t *testing.T, nodes []*Node) {
 		startTimes, delays := askAtOnce(t, nodes, rule, 7+301+100)
 		if len(startTimes) != 7 {
 			t.Fatalf("jobs start after %v, want 7 starts", startTimes)
@@ -124,7 +128,7 @@ func TestAdmitJobAnswers(t *testing.T) {
 				if tt.change != nil {
 					tt.change(t, n, rule)
 				}
-				for range 2 { // a denial that has nothing to do with the rate delays all jobs alike
+				for range 3 { // a denial that has nothing to do with the rate delays all jobs alike
 					if got, err := n.AdmitJob(t.Context(), rule, "a", 1); err != nil || got != tt.want {
 						t.Errorf("AdmitJob() = %v, %v; want %v", got, err, tt.want)
 					}
