@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 	"github.com/shoal-dev/shoal/internal/limit"
 	"github.com/shoal-dev/shoal/internal/store"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // flood sends one request for each of many new keys, a million keys a second.
@@ -290,6 +291,7 @@ func TestAnyPartitionsCanUseAllMemory(t *testing.T) {
 // Each key has a limit of its own. Only the count differs, or the period too, so that the keys
 // can't share by limit.
 func TestMemoryOfManyLimits(t *testing.T) {
+	size.Long(t)
 	const maxBytes, fixed = 4 << 20, 1 << 18
 	for name, spec := range specTable {
 		for _, hasOwnPeriod := range []bool{false, true} {

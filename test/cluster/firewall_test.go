@@ -100,6 +100,7 @@ func TestOnlyTCPPassesOnASlowNetwork(t *testing.T) {
 // A new replica reaches all members but one. Each partition keeps one owner, and a later takeover
 // finishes.
 func TestJoinWithACutLink(t *testing.T) {
+	sim.Long(t)
 	for name, followsCrash := range map[string]bool{"plain": false, "on probation": true} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 5, func(s *sim.Cluster) {

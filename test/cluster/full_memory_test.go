@@ -185,6 +185,7 @@ func (f *flood) during(do func()) {
 // An attacker tries one key throughout a flood that comes and goes. Its costs are known in advance,
 // so it gets about twice its limit.
 func TestFloodGivesAKeyItsLimitOnceMore(t *testing.T) {
+	sim.Long(t)
 	const rounds = 20
 	for _, limit := range []string{
 		"100/day", "100/day leaky burst 100", "100/day fixed", "100/day fixed aligned", "100/day calendar", "100/day sliding", "10/day log", "100/day log",

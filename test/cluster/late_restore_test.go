@@ -11,6 +11,7 @@ import (
 // The replica with the only snapshots starts last, and an owner is killed just after it has got
 // their counts.
 func TestCrashAfterLateRestore(t *testing.T) {
+	sim.Long(t)
 	for delay := 200 * time.Millisecond; delay < 250*time.Millisecond; delay += 15 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			s, old, keys := sim.New(t), newDisk(), keysOf(200)

@@ -45,6 +45,7 @@ func (a *modelAccount) call(r *sim.Replica, cost int64, maxWait time.Duration) {
 // Of a batch that exceeds both rules, only the calls that are sent stay charged, whichever rule is
 // scarcer.
 func TestRefusedOutgoingCallsCostNothing(t *testing.T) {
+	sim.Long(t)
 	for _, algorithm := range []string{"", " fixed", " sliding", " log"} {
 		for _, calls := range []struct{ byTokens, byRequests int }{{100, 10}, {10, 100}} {
 			for _, maxWait := range []time.Duration{5 * time.Second, 8 * time.Second} {

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/dnstest"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -273,7 +274,7 @@ func TestSlowLookupAfterFailedOnes(t *testing.T) {
 // The replica must not form a cluster of its own between that answer and the join that follows.
 func TestStartDuringNetworkOutage(t *testing.T) {
 	const peerIP, step = "10.0.0.1", 500 * time.Millisecond
-	for outage := step; outage < 10*time.Second; outage += step {
+	for outage := step; outage < 10*time.Second; outage += size.Of(9*step, step, step) {
 		for name, options := range map[string][]sim.Option{
 			"a name":             {withSeeds(hostName)},
 			"an IP and a name":   {withSeeds(peerIP, hostName)},

@@ -194,6 +194,7 @@ func TestCloseReturnsWithAnyNetwork(t *testing.T) {
 
 // A service scales up when its replicas are busy. Then the new ones reach each other first.
 func TestJoinersWaitForASlowCluster(t *testing.T) {
+	sim.Long(t)
 	for name, c := range map[string]struct {
 		age, trip, timeout  time.Duration // trip is the round trip to the cluster
 		joiners, staleSeeds int

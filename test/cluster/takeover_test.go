@@ -128,6 +128,7 @@ func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []loadRequest)
 // With a long timeout, the wait for a vanished worker outlasts the lifetime of a slot without a
 // renewal.
 func TestSlotsOutlastALongCensus(t *testing.T) {
+	sim.Long(t)
 	const timeout = time.Second
 	patient := func(c *cluster.Config) { c.RequestTimeout = timeout }
 	for name, runner := range map[string]int{"member": 1, "worker": 4} {

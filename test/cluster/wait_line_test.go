@@ -70,6 +70,7 @@ func TestSingleCallerBesideTheOwnersBacklog(t *testing.T) {
 // Takes use 40 % of a log, and keep the caller that has arrived first out forever. Later callers
 // still get the rest.
 func TestCallerThatNeverFitsHoldsNobodyUp(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct {
 		period          time.Duration
 		options         string // of the first caller's rule

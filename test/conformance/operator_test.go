@@ -72,8 +72,11 @@ var clients = []client{
 // meanwhile, and afterwards nobody is worse off than if the rule had been enforced throughout.
 func TestOperatorLeavesNothingBehind(t *testing.T) {
 	for _, method := range chargeMethods() {
-		for _, rule := range suspendedRules {
+		for i, rule := range suspendedRules {
 			t.Run(method.name+"/"+rule.name, func(t *testing.T) {
+				if i > 0 {
+					sim.Long(t)
+				}
 				sim.Run(t, func(c *sim.Cluster) {
 					enforced := startStory(c, method, rule, action{})
 					var suspended []*story

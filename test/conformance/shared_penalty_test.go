@@ -161,6 +161,7 @@ func TestSharedPenaltyOnTrialIsCharged(t *testing.T) {
 // A spike exceeds a limit that all clients share. Afterwards nobody is banned, unless the limit is
 // that of a team.
 func TestSpikeBansNobody(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct {
 		http []httpmw.Option
 		grpc []grpcmw.Option

@@ -5,13 +5,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
 // A replica loses its name in a crash loop, and gets it back. So it enters its own view like a
 // newcomer.
 func TestReplicaNeverPutsItselfOnProbation(t *testing.T) {
-	for life := 100 * time.Millisecond; life <= time.Second; life += 100 * time.Millisecond {
+	const step = 100 * time.Millisecond
+	for life := step; life <= time.Second; life += size.Of(5*step, step, step) {
 		t.Run(fmt.Sprint("the other lives for ", life), func(t *testing.T) {
 			simulate(t, func(t *testing.T, net *simnet.Net) {
 				startAll(t, net, 4)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -32,6 +33,9 @@ func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
 	for name, crash := range map[string]func(*simnet.Host){"kill": (*simnet.Host).Kill, "power loss": (*simnet.Host).Crash} {
 		for _, joinsAfter := range []time.Duration{-500 * ms, 600 * ms, 1200 * ms, 1400 * ms} {
 			t.Run(fmt.Sprintf("%s, join after %v", name, joinsAfter), func(t *testing.T) {
+				if joinsAfter != 1200*ms {
+					size.Long(t)
+				}
 				simulate(t, func(t *testing.T, net *simnet.Net) {
 					survivors := startAll(t, net, 4)[:3]
 					letWorkersVanish(t, net, 8)
