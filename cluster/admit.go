@@ -45,7 +45,7 @@ const (
 //
 //   - It can't tell if the key or the cost is wrong.
 //   - It doesn't know how many calls a job makes. Jobs that are running when a window or a quota
-//     ends may get no turn.
+//     ends may get no turn. To keep them few, add a rate such as "5/second burst 1" to the rule.
 //   - It doesn't know whose calls are waiting. No job starts while long jobs, or callers that don't
 //     ask, keep the key busy, unless those have a low priority.
 //   - It doesn't see other rules, such as a concurrency limit. Run no more workers than that has
@@ -123,10 +123,10 @@ func capByDeadline(ctx context.Context, wait time.Duration) time.Duration {
 
 // isQueueShort reports whether the job's first call would soon get its turn.
 func (j *job) isQueueShort(ctx context.Context, f forecast) (bool, error) {
-	switch {
-	case f.wait() > f.shortQueue():
+	if f.wait() > f.shortQueue() {
 		return false, nil
-	case f.wait() == 0 || !f.mayHaveLine():
+	}
+	if !f.mayHaveLine() {
 		return true, nil
 	}
 	// A hundred calls of low priority stand in line. They aren't charged yet, so the next token seems

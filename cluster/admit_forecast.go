@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -65,10 +66,36 @@ func (f forecast) isPaced() bool {
 // wait returns the time until the call would get its turn, unless others stand in line.
 func (f forecast) wait() time.Duration { return max(f.RetryAfter, f.Delay) }
 
+// savedCalls returns how many further calls could leave at once.
+func (f forecast) savedCalls() int64 {
+	if f.Limit.Algorithm == bucket.LeakyBucket { // Remaining counts the free places in its queue
+		return 0
+	}
+	return max(0, f.Remaining-f.reserved) / f.tokens
+}
+
 // mayHaveLine reports whether waiting calls may stand in a line, instead of having their turns.
+//
+// One free token doesn't rule that out. Starts and tokens come at the same pace, so each job may look
+// just before the first in line takes the token. Its call would overtake the line, and so would the
+// next job's, until all the running jobs have timed out.
 func (f forecast) mayHaveLine() bool {
-	refillsSteadily := f.Limit.Algorithm == bucket.TokenBucket || f.Limit.Algorithm == bucket.LeakyBucket
-	return f.rule.IsLowPriority() || !refillsSteadily
+	if f.savedCalls() > 0 {
+		return false
+	}
+	return f.rule.IsLowPriority() || slices.ContainsFunc(f.rule.Limits(), canKeepLine)
+}
+
+// canKeepLine reports whether a line can last under a limit that has a token, or soon will. A bucket
+// gives every caller a turn. A long fixed window frees its tokens all at once, which ends its line.
+func canKeepLine(l bucket.Limit) bool {
+	switch l.Algorithm {
+	case bucket.TokenBucket, bucket.LeakyBucket:
+		return false
+	case bucket.FixedWindow:
+		return l.Per < time.Minute
+	}
+	return true
 }
 
 // callInterval returns the time in which the scarcest limit regains the tokens of one call, but at
@@ -84,12 +111,10 @@ func (f forecast) callInterval() time.Duration {
 // only after its start. If all workers started at once, all would be halfway when the quota ends. So
 // the saved tokens are spread over a few seconds, and the starts slow down as they run out.
 func (f forecast) jobInterval() time.Duration {
-	savedCalls := (f.Remaining - f.reserved) / f.tokens
-	isQueue := f.Limit.Algorithm == bucket.LeakyBucket // Remaining counts its free places
-	if savedCalls <= 0 || isQueue {
+	if f.savedCalls() == 0 {
 		return f.callInterval()
 	}
-	return min(f.callInterval(), releaseInterval/time.Duration(savedCalls))
+	return min(f.callInterval(), releaseInterval/time.Duration(f.savedCalls()))
 }
 
 // shortQueue returns the length of the longest queue of calls behind which a job may start.
