@@ -28,7 +28,7 @@ type backlogCase struct {
 	jobs, calls int
 	replicas    int           // default: a standalone one
 	timeout     time.Duration // of a job, or noTimeout; default: riverTimeout
-	maxWait     time.Duration // default: that of the printed transport
+	callLength  time.Duration // default: usualCall
 	// story runs while the workers work. The jobs that are left are awaited afterwards.
 	story func(r *backlogRun)
 
@@ -46,6 +46,11 @@ const noTimeout = -1
 // fewWorkers returns the size of a pool by the recipe "Workers".
 func fewWorkers(callsPerSecond float64, call time.Duration) int {
 	return int(math.Ceil(callsPerSecond * (5*time.Second + call).Seconds()))
+}
+
+// jobTime returns the timeout that the recipes give a job whose calls each wait for the given time.
+func jobTime(calls int, wait time.Duration) time.Duration {
+	return 3 * time.Duration(calls) * (wait + usualCall)
 }
 
 func backlogCases() []backlogCase {
@@ -79,19 +84,36 @@ func backlogCases() []backlogCase {
 		{name: "a deleted backlog", limits: "3/second burst 1", workers: 100, jobs: 15_000, calls: 1, story: replaceBacklog(5*minute, 80*second), within: 15 * minute},
 		{name: "a replaced backlog", limits: "3/second burst 1", workers: 100, jobs: 15_000, calls: 1, story: replaceBacklog(10*second, 5*minute+15*second), within: 15 * minute},
 		{name: "two limits", limits: "100/minute; 1000/hour", workers: 100, jobs: 1000, calls: 3, speed: 0.98},
-		{name: "beside handlers", limits: "900/hour; low priority 20%", workers: 100, jobs: 700, calls: 2, story: handlersAreServed, within: 52 * minute, mayFail: 10},
+		{name: "beside handlers", limits: "900/hour; low priority 20%", workers: 100, jobs: 700, calls: 2, story: handlersTake(1.0 / 60), within: 52 * minute, mayFail: 10},
+
+		// Starts and tokens come at the same pace. They must not let new jobs overtake the line for good.
+		{name: "low priority at a round rate", limits: "5/second burst 1; low priority 20%", workers: 300, jobs: 300, calls: 3, speed: 0.9, isQuick: true},
+		{name: "a log at a round rate", limits: "5/second burst 1; 5/second log", workers: 300, jobs: 600, calls: 3, speed: 0.9},
+		{name: "a short window at a round rate", limits: "5/second burst 1; 5/second fixed", workers: 300, jobs: 600, calls: 3, speed: 0.9},
+		{name: "a sliding window at a round rate", limits: "2/second burst 1; 120/minute sliding", workers: 300, jobs: 600, calls: 3, speed: 0.9},
+		{name: "beside busy handlers", limits: "5/second; low priority 20%", workers: 300, jobs: 600, calls: 3, story: handlersTake(2.5), within: 13 * minute},
+		{name: "low priority on far replicas", limits: "10/second burst 1; low priority 20%", workers: 90, jobs: 600, calls: 3, replicas: 3, story: roundTrip(70 * time.Millisecond), speed: 0.7, mayFail: 10},
 
 		// Replicas share the pace, also through faults.
 		{name: "far replicas", limits: "30/second burst 1", workers: 24, jobs: 3000, calls: 1, replicas: 3, story: roundTrip(70 * time.Millisecond), speed: 0.9},
+		{name: "far replicas under a quota", limits: "30/second burst 1; 9000/day calendar", workers: 24, jobs: 1500, calls: 1, replicas: 3, story: roundTrip(70 * time.Millisecond), speed: 0.9},
 		{name: "a deploy", limits: "1/second burst 1", workers: 150, jobs: 200, calls: 1, replicas: 3, story: deploy, speed: 0.9, mayFail: 30},
 		{name: "a crash", limits: "1/second burst 1", workers: 150, jobs: 200, calls: 1, replicas: 3, story: crashOfTheOwner, speed: 0.9, mayFail: 30},
 		{name: "a cut link", limits: "1000/day calendar; policy deny", workers: 30, jobs: 600, calls: 1, replicas: 3, story: cutOff(3 * second), within: 20 * second},
 
-		// The advice of the recipe, and of the method's comment.
+		// The recipes' advice on the rule, the timeout and the size of the pool.
 		{name: "urgent jobs", limits: "2/second burst 1", workers: 100, jobs: 1000, calls: 3, story: urgentJobsWait(2 * second), within: 26 * minute},
 		{name: "other keys at a fast pace", limits: "4/second burst 1", workers: 4*10 + 1, jobs: 3000, calls: 1, story: otherKeysWait(12 * second), speed: 0.99},
-		{name: "other keys under a window", limits: "5000/hour fixed", workers: 24, jobs: 300, calls: 50, timeout: noTimeout, maxWait: minute, story: otherKeysWait(150 * second), within: 3*hour + 10*minute, mayFail: 72},
-		{name: "a drained daily limit", limits: "1000/day", workers: 24, jobs: 400, calls: 3, timeout: noTimeout, speed: 0.98},
+		{name: "other keys beside slow calls", limits: "2/second burst 1", workers: 2*(10+12) + 1, jobs: 600, calls: 1, callLength: 12 * second, story: otherKeysWait(25 * second), speed: 0.98},
+		{name: "other keys under a window", limits: "2/second burst 1; 5000/hour fixed", workers: 24, jobs: 300, calls: 50, timeout: noTimeout, story: otherKeysWait(12 * second), speed: 0.98},
+		{name: "a small quota", limits: "5/second burst 1; 1000/day calendar", workers: 300, jobs: 300, calls: 5, callLength: second, within: 24*hour + 10*minute, mayFail: 20},
+		{name: "a small window", limits: "3/second burst 1; 1000/hour fixed", workers: 300, jobs: 700, calls: 5, callLength: second, speed: 0.95, mayFail: 30},
+		{name: "few workers under a small quota", recipe: requeueing, limits: "2/second burst 1; 1000/day calendar", workers: fewWorkers(2, second), jobs: 300, calls: 5, callLength: second, within: 24*hour + 10*minute, mayFail: 12},
+		{name: "a drained daily limit", limits: "1/second burst 1; 1000/day", workers: 24, jobs: 400, calls: 3, timeout: jobTime(3, bucket.Day/1000), speed: 0.98},
+		{name: "a slow limit at low priority", limits: "100/hour burst 5; low priority 20%", workers: 100, jobs: 100, calls: 3, timeout: jobTime(3, hour/100), within: 200 * minute, mayFail: 10},
+		{name: "one worker under a slow limit", recipe: requeueing, limits: "5/minute burst 1", workers: fewWorkers(5.0/60, usualCall), jobs: 100, calls: 5, timeout: jobTime(5, minute/5), speed: 0.99},
+		{name: "few workers for long jobs", recipe: requeueing, limits: "4/second burst 1", workers: fewWorkers(4, usualCall), jobs: 100, calls: 12, timeout: jobTime(12, 5*second), speed: 0.99},
+		{name: "few workers beside busy handlers", recipe: requeueing, limits: "5/second; low priority 20%", workers: fewWorkers(5-4, usualCall), jobs: 200, calls: 3, story: handlersTake(4), within: 11 * minute},
 		{name: "a short timeout", limits: "20/second burst 1", workers: 300, jobs: 600, calls: 3, timeout: 2 * second, speed: 0.25},
 	})
 }
@@ -107,7 +129,6 @@ func everyAlgorithm() (cases []backlogCase) {
 					c.speed, c.mayFail = 0.8, c.jobs/10
 				}
 				c.name = fmt.Sprint(strings.ReplaceAll(c.limits, "/", " a "), ", ", calls, " calls")
-				c.isQuick = limit == "burst 1" && priority != "" && calls == 3
 				cases = append(cases, c)
 			}
 		}
@@ -143,7 +164,7 @@ func TestBacklogs(t *testing.T) {
 
 // idealTime returns the time in which the workers would do the jobs if those could wait for ever.
 func (c backlogCase) idealTime(t *testing.T) time.Duration {
-	ideal := backlogCase{limits: c.limits, recipe: requeueing, workers: c.workers, jobs: c.jobs, calls: c.calls, timeout: noTimeout}
+	ideal := backlogCase{limits: c.limits, recipe: requeueing, workers: c.workers, jobs: c.jobs, calls: c.calls, callLength: c.callLength, timeout: noTimeout}
 	got, took := ideal.run(t, bucket.Day)
 	if got.sentCalls != got.neededCalls {
 		t.Fatalf("the ideal pool sends %d calls, want %d", got.sentCalls, got.neededCalls)
@@ -170,7 +191,7 @@ func (c backlogCase) run(t *testing.T, timeout time.Duration) (got hostStats, to
 		}
 		time.Sleep(22 * time.Second) // neither at a release nor at the start of a window
 		r := &backlogRun{newJobQueue(s, c.limits), c, map[*sim.Replica]func(){}}
-		r.timeout, r.maxWait = max(0, cmp.Or(c.timeout, riverTimeout)), c.maxWait
+		r.timeout, r.callLength = max(0, cmp.Or(c.timeout, riverTimeout)), cmp.Or(c.callLength, usualCall)
 		began := time.Now()
 		r.add(c.jobs, job{host: busyHost, calls: c.calls})
 		for _, replica := range s.Replicas {
@@ -207,10 +228,13 @@ func (r *backlogRun) owner() *sim.Replica {
 	return r.Replicas[slices.IndexFunc(r.Replicas, func(replica *sim.Replica) bool { return replica.Name() == name })]
 }
 
-// eachMinute calls f once a minute for as long as the backlog lasts, but at most for three hours.
-func (r *backlogRun) eachMinute(f func()) {
-	for range 180 {
-		time.Sleep(time.Minute + 700*time.Millisecond) // drifts through the releases
+// aboutAMinute is an interval that drifts through the queue's releases.
+const aboutAMinute = time.Minute + 700*time.Millisecond
+
+// repeat calls f after each interval for as long as the backlog lasts, but at most for three hours.
+func (r *backlogRun) repeat(interval time.Duration, f func()) {
+	for range 3 * time.Hour / interval {
+		time.Sleep(interval)
 		if s := r.stats(busyHost); s.done == s.added {
 			return
 		}
@@ -232,7 +256,7 @@ func otherKeysWait(most time.Duration) func(*backlogRun) {
 	return func(r *backlogRun) {
 		other := job{host: "quiet.example.com", calls: 1}
 		r.add(1, other) // behind the whole backlog
-		r.eachMinute(func() { r.add(1, other) })
+		r.repeat(aboutAMinute, func() { r.add(1, other) })
 		r.wantLatency(other.host, most)
 	}
 }
@@ -240,7 +264,7 @@ func otherKeysWait(most time.Duration) func(*backlogRun) {
 func urgentJobsWait(most time.Duration) func(*backlogRun) {
 	return func(r *backlogRun) {
 		work := admitting(r.jobQueue, r.Replicas[0].Node)
-		r.eachMinute(func() {
+		r.repeat(aboutAMinute, func() {
 			began := time.Now()
 			if err := work(r.Context(), &job{host: busyHost, calls: 1, isUrgent: true}); err != nil || time.Since(began) > most {
 				r.Errorf("an urgent job takes %v, and returns %v; want nil within %v", time.Since(began), err, most)
@@ -250,14 +274,18 @@ func urgentJobsWait(most time.Duration) func(*backlogRun) {
 	}
 }
 
-func handlersAreServed(r *backlogRun) {
-	limits, _, _ := strings.Cut(r.backlog.limits, "; low priority")
-	call := inGateway(overHTTP(limits))(r.T, r.Replicas[0].Node, working(usualCall))
-	r.eachMinute(func() {
-		if err := call(r.Context()); err != nil {
-			r.Errorf("a handler's call: %v", err)
-		}
-	})
+// handlersTake makes calls without the backlog's low priority, for as long as the backlog lasts. All
+// must be served.
+func handlersTake(perSecond float64) func(*backlogRun) {
+	return func(r *backlogRun) {
+		limits, _, _ := strings.Cut(r.backlog.limits, "; low priority")
+		call := inGateway(overHTTP(limits))(r.T, r.Replicas[0].Node, working(0))
+		r.repeat(time.Duration(float64(time.Second)/perSecond), func() {
+			if err := call(r.Context()); err != nil {
+				r.Errorf("a handler's call: %v", err)
+			}
+		})
+	}
 }
 
 func resetAfter(d time.Duration) func(*backlogRun) {

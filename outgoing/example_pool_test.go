@@ -93,8 +93,8 @@ func (p *pool) try(ctx context.Context, job poolJob, queue chan<- poolJob, resul
 }
 
 // A pool that serves many keys asks AdmitJob before each job, so that one key's backlog can't hold all
-// workers. Run more workers than the busy keys have calls in 10 s. A job queue such as River or asynq
-// takes the place of the type pool; docs/recipes.md has examples for both.
+// workers. Run more workers than the busy keys have calls in 10 s plus the length of a call. A job
+// queue such as River or asynq takes the place of the type pool; see docs/recipes.md.
 func ExampleTransport_jobQueue() {
 	var received atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { received.Add(1) }))
@@ -109,7 +109,7 @@ func ExampleTransport_jobQueue() {
 		Limiter: node,
 		Rule:    bucket.MustRule("provider", "20/second burst 1"), // for each account
 		Key:     func(r *http.Request) string { return r.Header.Get("Account") },
-		MaxWait: time.Hour, // a minute, under a window that is shorter than a day
+		MaxWait: time.Hour,
 		Timeout: 20 * time.Second,
 	}
 	client := &http.Client{Transport: transport}

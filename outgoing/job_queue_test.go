@@ -53,7 +53,6 @@ type jobQueue struct {
 	rule       *bucket.Rule
 	timeout    time.Duration // of a job; 0 for none
 	callLength time.Duration
-	maxWait    time.Duration // replaces that of the printed transport, unless 0
 	due        chan *job
 
 	mu           sync.Mutex
@@ -231,9 +230,6 @@ func (q *jobQueue) receive(ctx context.Context, host string) (pause time.Duratio
 func (q *jobQueue) transport(node *cluster.Node) *outgoing.Transport {
 	transport := workerTransport(node, q.rule)
 	transport.Pause = outgoing.RetryAfter
-	if q.maxWait > 0 {
-		transport.MaxWait = q.maxWait
-	}
 	transport.Base = sender(func(r *http.Request) (*http.Response, error) {
 		pause, err := q.receive(r.Context(), r.URL.Host)
 		switch {

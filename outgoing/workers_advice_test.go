@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// These tests follow single sentences of "Workers" and "Job queues" in docs/recipes.md, with other
-// numbers than the printed ones. TestBacklogs has the speed of both recipes.
+// These tests follow single sentences of "Calls from jobs", "Workers" and "Job queues" in
+// docs/recipes.md, with other numbers than the printed ones. TestBacklogs has whole backlogs.
 
 // withQueue runs a test with an empty job queue and a standalone replica.
 func withQueue(t *testing.T, limits string, test func(*jobQueue, *cluster.Node)) {
@@ -209,7 +209,6 @@ func TestJobsUnderAConcurrencyLimit(t *testing.T) {
 // holds up no other.
 func TestPlainPool(t *testing.T) {
 	withQueue(t, "2/second burst 1; 200/hour fixed", func(q *jobQueue, node *cluster.Node) {
-		q.maxWait = time.Minute
 		accounts := slices.Repeat([]string{busyHost}, 200)
 		for i := range 400 {
 			accounts = append(accounts, fmt.Sprint("account", i))

@@ -22,7 +22,7 @@ func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.
 // asynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
 func asynqConfig() asynq.Config {
 	return asynq.Config{
-		// All replicas together need more workers than the busy accounts have calls in 10 s.
+		// Run more workers in all than the busy accounts have calls in 10 s plus the length of a call.
 		Concurrency: 300,
 		IsFailure: func(err error) bool { // a postponed task uses no retry
 			_, isPostponed := errors.AsType[*postponedError](err)
