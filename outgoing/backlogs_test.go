@@ -49,8 +49,9 @@ func fewWorkers(callsPerSecond float64, call time.Duration) int {
 }
 
 // jobTime returns the timeout that the recipes give a job whose calls each wait for the given time.
+// At low priority it is twice as long.
 func jobTime(calls int, wait time.Duration) time.Duration {
-	return 3 * time.Duration(calls) * (wait + usualCall)
+	return max(time.Minute, 3*time.Duration(calls)*(wait+usualCall))
 }
 
 func backlogCases() []backlogCase {
@@ -108,9 +109,12 @@ func backlogCases() []backlogCase {
 		{name: "other keys under a window", limits: "2/second burst 1; 5000/hour fixed", workers: 24, jobs: 300, calls: 50, timeout: noTimeout, story: otherKeysWait(12 * second), speed: 0.98},
 		{name: "a small quota", limits: "5/second burst 1; 1000/day calendar", workers: 300, jobs: 300, calls: 5, callLength: second, within: 24*hour + 10*minute, mayFail: 20},
 		{name: "a small window", limits: "3/second burst 1; 1000/hour fixed", workers: 300, jobs: 700, calls: 5, callLength: second, speed: 0.95, mayFail: 30},
-		{name: "few workers under a small quota", recipe: requeueing, limits: "2/second burst 1; 1000/day calendar", workers: fewWorkers(2, second), jobs: 300, calls: 5, callLength: second, within: 24*hour + 10*minute, mayFail: 12},
+		{name: "few workers under a small quota", recipe: requeueing, limits: "10/second burst 1; 500/day calendar", workers: 500 / 10 / 12, jobs: 75, calls: 12, timeout: jobTime(12, 5*second), within: 24*hour + 10*minute, mayFail: 4},
 		{name: "a drained daily limit", limits: "1/second burst 1; 1000/day", workers: 24, jobs: 400, calls: 3, timeout: jobTime(3, bucket.Day/1000), speed: 0.98},
-		{name: "a slow limit at low priority", limits: "100/hour burst 5; low priority 20%", workers: 100, jobs: 100, calls: 3, timeout: jobTime(3, hour/100), within: 200 * minute, mayFail: 10},
+		{name: "a slow limit at low priority", limits: "100/hour burst 5; low priority 20%", workers: 100, jobs: 100, calls: 3, timeout: 2 * jobTime(3, hour/100), within: 200 * minute, mayFail: 10},
+		{name: "a slow limit beside handlers", limits: "20/minute burst 1; low priority 20%", workers: 100, jobs: 200, calls: 3, timeout: 2 * jobTime(3, 5*second), story: handlersTake(0.097), within: 45 * minute, mayFail: 10},
+		{name: "two workers for single calls", recipe: requeueing, limits: "13/minute burst 1", workers: fewWorkers(13.0/60, usualCall), jobs: 150, calls: 1, timeout: jobTime(1, 5*second), speed: 0.99},
+		{name: "other keys under a slow limit", limits: "2/minute burst 1", workers: 1 + 1, jobs: 30, calls: 3, timeout: jobTime(3, 30*second), story: otherKeysWait(12 * second), speed: 0.98},
 		{name: "one worker under a slow limit", recipe: requeueing, limits: "5/minute burst 1", workers: fewWorkers(5.0/60, usualCall), jobs: 100, calls: 5, timeout: jobTime(5, minute/5), speed: 0.99},
 		{name: "few workers for long jobs", recipe: requeueing, limits: "4/second burst 1", workers: fewWorkers(4, usualCall), jobs: 100, calls: 12, timeout: jobTime(12, 5*second), speed: 0.99},
 		{name: "few workers beside busy handlers", recipe: requeueing, limits: "5/second; low priority 20%", workers: fewWorkers(5-4, usualCall), jobs: 200, calls: 3, story: handlersTake(4), within: 11 * minute},

@@ -92,9 +92,9 @@ func (p *pool) try(ctx context.Context, job poolJob, queue chan<- poolJob, resul
 	results <- err
 }
 
-// A pool that serves many keys asks AdmitJob before each job, so that one key's backlog can't hold all
-// workers. Run more workers than the busy keys have calls in 10 s plus the length of a call. A job
-// queue such as River or asynq takes the place of the type pool; see docs/recipes.md.
+// A pool that serves many keys asks AdmitJob before each job. A busy key then holds only as many workers
+// as it has calls in 10 s plus the length of a call, and at least one. Run more, or other keys wait.
+// A job queue such as River or asynq takes the place of the type pool; see docs/recipes.md.
 func ExampleTransport_jobQueue() {
 	var received atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { received.Add(1) }))

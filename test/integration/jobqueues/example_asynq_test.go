@@ -22,7 +22,7 @@ func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.
 // asynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
 func asynqConfig() asynq.Config {
 	return asynq.Config{
-		// Run more workers in all than the busy accounts have calls in 10 s plus the length of a call.
+		// A busy account can hold about 200 workers: its calls in 10 s. Run more, or others wait.
 		Concurrency: 300,
 		IsFailure: func(err error) bool { // a postponed task uses no retry
 			_, isPostponed := errors.AsType[*postponedError](err)

@@ -37,7 +37,7 @@ func riverConfig(node bucket.Limiter) *river.Config {
 	river.AddWorker(workers, &SyncWorker{syncer: syncer{node, newTransport(node)}})
 	return &river.Config{
 		Workers: workers,
-		// Run more workers in all than the busy accounts have calls in 10 s plus the length of a call.
+		// A busy account can hold about 200 workers: its calls in 10 s. Run more, or others wait.
 		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 300}},
 	}
 }
