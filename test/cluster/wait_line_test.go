@@ -182,6 +182,9 @@ func callQueued(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key stri
 	return err
 }
 
+// Whenever a distant caller is first in line, free tokens wait for its request. That costs about 4 %
+// of the rate, and would cost 10 % if the others didn't keep asking. The log admits its calls in
+// bursts of 100 at random delays, so it takes a minute to tell these two apart.
 func TestLineReachesTheRateDespiteADistantReplica(t *testing.T) {
 	withLine(t, "100/second log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 		s.Replicas[2].Host.SetDelay(60 * time.Millisecond)
@@ -191,8 +194,8 @@ func TestLineReachesTheRateDespiteADistantReplica(t *testing.T) {
 			defer w.stop()
 			groups = append(groups, w)
 		}
-		if turns := turnsWithin(20*time.Second, groups...); turns < 1900 || groups[2].turns.Load() == 0 {
-			s.Errorf("%d turns in 20 s, %d of them on the distant replica; want about 2,000, and some", turns, groups[2].turns.Load())
+		if turns := turnsWithin(time.Minute, groups...); turns < 5550 || groups[2].turns.Load() == 0 {
+			s.Errorf("%d turns in a minute, %d of them on the distant replica; want about 5,750, and some", turns, groups[2].turns.Load())
 		}
 	})
 }
