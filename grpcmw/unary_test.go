@@ -120,7 +120,7 @@ func TestDenials(t *testing.T) {
 		after    string
 		pushback string
 	}{
-		"for a nanosecond":    {"10/minute", bucket.Decision{Limit: minute, RetryAfter: 1}, nil, codes.ResourceExhausted, 1, "10 per 1 minute", "1", "1"},
+		"for a nanosecond":    {"10/minute", bucket.Decision{Limit: minute, RetryAfter: 1}, nil, codes.ResourceExhausted, 1, "10 per 1 minute", "1", ""},
 		"for a while":         {"10/minute", bucket.Decision{Limit: minute, RetryAfter: 1500*time.Millisecond + 1}, nil, codes.ResourceExhausted, 1500*time.Millisecond + 1, "10 per 1 minute", "2", "1501"},
 		"for 25 days":         {"10/minute", bucket.Decision{Limit: minute, RetryAfter: 25 * 24 * time.Hour}, nil, codes.ResourceExhausted, 25 * 24 * time.Hour, "10 per 1 minute", "2160000", "-1"},
 		"for ever":            {"0/minute", bucket.Decision{Limit: never, RetryAfter: bucket.Never}, nil, codes.ResourceExhausted, -1, "0 per 1 minute", "", "-1"},

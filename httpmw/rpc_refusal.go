@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
-	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -90,8 +89,8 @@ func (p problem) writeRPC(w http.ResponseWriter, r *http.Request, protocol proto
 	default: // a "trailers-only" response
 		h.Set(fieldGRPCStatus, strconv.Itoa(code))
 		h.Set("Grpc-Message", grpcMessage(message))
-		if after, known := why.RetryAfter(); known {
-			h.Set("Grpc-Retry-Pushback-Ms", strconv.FormatInt(min(ratelimitfields.RoundUp(after, time.Millisecond), math.MaxInt32), 10))
+		if pushback, ok := ratelimitfields.Pushback(&why.Decision, time.Time{}); ok {
+			h.Set("Grpc-Retry-Pushback-Ms", pushback)
 		}
 		w.WriteHeader(http.StatusOK)
 	}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
@@ -39,9 +38,8 @@ func TestDenialsOfCalls(t *testing.T) {
 		if c.body != "" {
 			continue
 		}
-		pushback, _ := time.ParseDuration(w.Header().Get("Grpc-Retry-Pushback-Ms") + "ms")
-		if w.Header().Get("Grpc-Status") != "8" || pushback < time.Hour/2 || w.Body.Len() > 0 {
-			t.Errorf("send(%+v) = %v %q, want Grpc-Status 8, a pushback of at least 30m and no body", c, w.Header(), w.Body)
+		if w.Header().Get("Grpc-Status") != "8" || w.Header().Get("Grpc-Retry-Pushback-Ms") != "-1" || w.Body.Len() > 0 {
+			t.Errorf("send(%+v) = %v %q, want Grpc-Status 8, the pushback -1 and no body", c, w.Header(), w.Body)
 		}
 	}
 }

@@ -11,6 +11,7 @@
 //
 // A third table, in fake_test.go, compares the fake limiter of package buckettest with a node.
 // advice_test.go follows the advice of warnings and docs in each middleware.
+// retry_policy_test.go has a gRPC client that retries, against grpcmw and httpmw.
 //
 // The package is a module of its own, because it needs gin and Envoy's API.
 package conformance
