@@ -183,7 +183,7 @@ func ExampleFirstOf() {
 	fmt.Println(key.Key(&http.Request{RemoteAddr: "203.0.113.7:4711"}))
 
 	// Output:
-	// 0:alice <nil>
+	// alice <nil>
 	// 1:203.0.113.7 <nil>
 }
 

@@ -28,9 +28,13 @@ func All(keys ...Key) Key {
 // After an error FirstOf calls the next function, except after [ErrExempt]. If no function has a
 // key, FirstOf returns the last error. Other errors are not logged.
 //
-// The key begins with the index of the function, as in "1:203.0.113.7". So a client that writes an
-// address into the X-User header doesn't reach the bucket of that address. Keys of more than 256
-// bytes are replaced by a digest. FirstOf panics if it is given no functions or a nil function.
+// The first function's keys stay as they are, so adding a fallback keeps their usage, blocks,
+// overrides and exceptions. The other keys begin with the index of their function, as in
+// "1:203.0.113.7", and are replaced by a digest if they have more than 256 bytes. A key of the first
+// function gets the index 0 only if it looks like such a key. So a client can't reach the bucket of
+// an address through the X-User header.
+//
+// FirstOf panics if it is given no functions or a nil function.
 func FirstOf(keys ...Key) Key {
 	return builtinKey(middleware.FirstOf((*http.Request).Context, mustKeys("FirstOf", keys...)...))
 }

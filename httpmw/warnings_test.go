@@ -19,6 +19,7 @@ import (
 func TestSettingsWithoutEffect(t *testing.T) {
 	const noHeader, noEffect, noEstimate = "trusted header", "an exception has no effect", "no estimate"
 	hashed, _ := httpmw.Hashed(httpmw.Const("acme")).Key(httptest.NewRequest("GET", "/", nil))
+	userOrAddress := httpmw.FirstOf(userKey, httpmw.ClientIP())
 	type opts = []httpmw.Option
 	for name, tt := range map[string]struct {
 		opts            opts
@@ -35,12 +36,22 @@ func TestSettingsWithoutEffect(t *testing.T) {
 		"a digest under Hashed":      {opts{httpmw.Hashed(userKey)}, hashed, ""},
 		"a name under PerRoute":      {opts{httpmw.PerRoute()}, "acme", noEffect},
 		"a whole key under PerRoute": {opts{httpmw.PerRoute()}, "/|acme", ""},
-		"a network under FirstOf":    {opts{httpmw.FirstOf(userKey, httpmw.ClientIP())}, "2001:db8::/32", noEffect},
-		"a whole key under FirstOf":  {opts{httpmw.FirstOf(userKey, httpmw.ClientIP())}, "0:acme", ""},
 		"capitals under IgnoreCase":  {opts{httpmw.IgnoreCase(userKey)}, "Acme", noEffect},
 		"a name under ClientIP":      {opts{httpmw.ClientIP()}, "acme", noEffect},
 		"a part of a client's /64":   {opts{httpmw.ClientIP()}, "2001:db8::7", noEffect},
 		"a network under ClientIP":   {opts{httpmw.ClientIP()}, "10.0.0.0/8", ""},
+
+		"a name under FirstOf":               {opts{userOrAddress}, "acme", ""},
+		"a name with an index":               {opts{userOrAddress}, "0:acme", noEffect},
+		"a name that needs an index":         {opts{userOrAddress}, "0:1:acme", ""},
+		"the key of a fallback":              {opts{userOrAddress}, "1:203.0.113.7", ""},
+		"an address for a fallback":          {opts{userOrAddress}, "203.0.113.7", noEffect},
+		"a network for a fallback":           {opts{userOrAddress}, "10.0.0.0/8", noEffect},
+		"an IPv6 network for a fallback":     {opts{userOrAddress}, "2001:db8::/32", noEffect},
+		"a network beside IgnoreCase":        {opts{httpmw.FirstOf(httpmw.IgnoreCase(userKey), httpmw.ClientIP())}, "10.0.0.0/8", noEffect},
+		"a network under two FirstOf":        {opts{httpmw.FirstOf(userOrAddress, everybody)}, "10.0.0.0/8", noEffect},
+		"a network for the first function":   {opts{httpmw.FirstOf(httpmw.ClientIP(), everybody)}, "10.0.0.0/8", ""},
+		"a name for a hashed first function": {opts{httpmw.FirstOf(httpmw.Hashed(userKey), everybody)}, "acme", noEffect},
 
 		"no cost and no estimate": {opts: opts{httpmw.CostByHandler(), httpmw.PeekFirst()}, want: noEstimate},
 		"an estimate of 0":        {opts: opts{httpmw.CostByHandler(), httpmw.Cost(0)}, want: noEstimate},

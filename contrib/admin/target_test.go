@@ -38,6 +38,30 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 	s.want(s.ask("POST", "/block", form("rule", "login", "key", "2001:db9::7", "until", "1h")), "several key functions")
 }
 
+// Under FirstOf, the page blocks the same keys that the middleware counts.
+func TestKeysOfFirstOf(t *testing.T) {
+	s := serverOn(t, newServer(t).node, admin.Options{})
+	handler := httpmw.New(s.node, httpmw.FirstOf(httpmw.Header("X-User"), httpmw.ClientIP())).Rule("users", "9/hour").Wrap(http.NotFoundHandler())
+	for _, tt := range []struct{ user, field, value, key string }{
+		{"acme", "field:header X-User", "acme", "acme"},
+		{"1:192.0.2.1", "field:header X-User", "1:192.0.2.1", "0:1:192.0.2.1"},
+		{"", "field:address", "192.0.2.1", "1:192.0.2.1"},
+	} {
+		status := func() int {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
+			r.Header.Set("X-User", tt.user)
+			handler.ServeHTTP(w, r)
+			return w.Code
+		}
+		before := status()
+		s.want(s.ask("POST", "/block", form("rule", "users", tt.field, tt.value, "until", "1h")), "is blocked")
+		if after := status(); before != http.StatusNotFound || after != http.StatusTooManyRequests {
+			t.Errorf("%s gets %d before its block and %d after, want 404 and 429", tt.value, before, after)
+		}
+		s.want(s.ask("POST", "/peek", form("rule", "users", "exact", tt.key)), "the key is blocked")
+	}
+}
+
 // The field key stands for any field, so it needn't fit every rule.
 func TestKeyThatIsNoAddress(t *testing.T) {
 	s := serverOn(t, newServer(t).node, admin.Options{})

@@ -3,6 +3,7 @@ package middleware
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,6 +51,60 @@ func TestFirstOf(t *testing.T) {
 	wantError(t, firstOf(Hashed(All(everybody, Exempt[call]())), uncalled(t)), call{}, ErrExempt)
 }
 
+// A deploy that adds a fallback renames only the users who look like an indexed key.
+func TestFirstOfKeepsTheFirstKeys(t *testing.T) {
+	key := firstOf(byUser, byAddress)
+	for _, user := range []string{"acme", " acme", "1", "10", "2:acme", "10:acme", "01:acme", "12:34:56:78:9a:bc", "64:ff9b::/64", "a1:b", ":", strings.Repeat("a", 300)} {
+		wantKey(t, key, call{user: user}, user)
+	}
+	for _, user := range []string{"0:acme", "0#", "1:", "1#acme", " 1:acme", "\u00a01:acme"} {
+		wantKey(t, key, call{user: user}, "0:"+user)
+	}
+}
+
+// No two clients share a key, however FirstOf is nested or wrapped. One client tries to take the key
+// of the other: it calls itself by that key, or by a part or a variant of it.
+func TestNoTwoClientsShareAKey(t *testing.T) {
+	const many = 101 // the index of the last function has three digits
+	userOrAddress := firstOf(byUser, byAddress)
+	keys := map[string]Key[call]{
+		"plain":            userOrAddress,
+		"nested first":     firstOf(userOrAddress, everybody),
+		"nested last":      firstOf(byUser, firstOf(byAddress, everybody)),
+		"nested and alone": firstOf(firstOf(byUser), byAddress),
+		"many functions":   firstOf(slices.Concat([]Key[call]{byUser}, slices.Repeat([]Key[call]{says("", nil)}, many-2), []Key[call]{byAddress})...),
+		"All":              All(everybody, userOrAddress), // as under PerRoute
+		"Hashed":           Hashed(userOrAddress),
+		"IgnoreCase":       IgnoreCase(userOrAddress),
+	}
+	text := rapid.OneOf(
+		rapid.StringMatching(`([012][:#]){0,3}[|\\a]{1,2}`),
+		rapid.Custom(func(t *rapid.T) string {
+			return rapid.StringMatching(`([01]:)?`).Draw(t, "prefix") + strings.Repeat("a", rapid.IntRange(250, 260).Draw(t, "length"))
+		}),
+	)
+	for name, key := range keys {
+		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
+			victim := call{address: text.Draw(t, "address")}
+			if rapid.Bool().Draw(t, "has a user") {
+				victim = call{user: text.Draw(t, "user")}
+			}
+			want, _ := key.Of(victim)
+			inner, _ := userOrAddress.Of(victim)
+			for _, stolen := range []string{want, inner, victim.user + victim.address} {
+				for _, prefix := range []string{"", "0:", "1:", "1#", " ", "\u2003"} {
+					for _, other := range []call{{user: prefix + stolen}, {address: prefix + stolen}} {
+						isSameClient := strings.TrimSpace(other.user) == victim.user && strings.TrimSpace(other.address) == victim.address
+						if got, _ := key.Of(other); got == want && !isSameClient {
+							t.Fatalf("%+v and %+v both have the key %q", victim, other, got)
+						}
+					}
+				}
+			}
+		}))
+	}
+}
+
 // Two calls have the same key only if all parts are the same. The random parts contain all
 // separators, and have lengths around maxKeyLen.
 func TestCombinedKeysAreUnique(t *testing.T) {
@@ -64,7 +119,8 @@ func TestCombinedKeysAreUnique(t *testing.T) {
 		check := func(key Key[call], areSame bool) {
 			x, _ := key.Of(a)
 			y, _ := key.Of(b)
-			if len(x) > maxKeyLen || x != "" && (x == y) != areSame {
+			isTooLong := len(x) > maxKeyLen && x != a.user
+			if isTooLong || x != "" && (x == y) != areSame {
 				t.Fatalf("%s: keys = %q and %q, want at most %d bytes, and equal: %t", key.Source.Text, x, y, maxKeyLen, areSame)
 			}
 		}
@@ -76,8 +132,10 @@ func TestCombinedKeysAreUnique(t *testing.T) {
 // Long keys become a digest, which keeps their parts apart, and is no other key.
 func TestLongKeys(t *testing.T) {
 	long := strings.Repeat("a", 300)
-	wantKey(t, firstOf(byUser), call{user: long}, "0#"+hexHash(long))
-	wantKey(t, firstOf(byUser), call{user: "#" + hexHash(long)}, "0:#"+hexHash(long))
+	userOrAddress := firstOf(byUser, byAddress)
+	wantKey(t, userOrAddress, call{address: long}, "1#"+hexHash(long))
+	wantKey(t, userOrAddress, call{address: "#" + hexHash(long)}, "1:#"+hexHash(long))
+	wantKey(t, userOrAddress, call{user: "1:" + long}, "0#"+hexHash("1:"+long))
 	a, _ := All(byUser, byAddress).Of(call{user: long + "a", address: "bc"})
 	b, _ := All(byUser, byAddress).Of(call{user: long + "ab", address: "c"})
 	if a == b || len(a) != 32 {
@@ -118,8 +176,8 @@ func TestOnlyConflictingValuesAreAmbiguous(t *testing.T) {
 		return firstOf(RejectConflicts(byUser, "user", func(call) []string { return values }), everybody)
 	}
 	wantKey(t, key(), call{}, "1:everybody")
-	wantKey(t, key("ann"), call{user: "ann"}, "0:ann")
-	wantKey(t, key("ann", "ann"), call{user: "ann"}, "0:ann")
+	wantKey(t, key("ann"), call{user: "ann"}, "ann")
+	wantKey(t, key("ann", "ann"), call{user: "ann"}, "ann")
 	wantError(t, key("ann", "ann", "bob"), call{user: "ann"}, ErrNoKey)
 	wantError(t, key("", "ann"), call{user: "ann"}, ErrNoKey)
 }
