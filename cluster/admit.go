@@ -48,8 +48,8 @@ const (
 //     ends may get no turn. To keep them few, add a rate such as "5/second burst 1" to the rule.
 //   - It doesn't know whose calls are waiting. No job starts while long jobs, or callers that don't
 //     ask, keep the key busy, unless those have a low priority.
-//   - It doesn't see other rules, such as a concurrency limit. Run no more workers than that has
-//     slots.
+//   - It doesn't see other rules, such as a concurrency limit. Let each admitted job hold a slot of
+//     a second rule of that size, as [Job queues] shows.
 //
 // The error is bucket.ErrNever if a call can never pass, bucket.ErrClosed after Close, or an error
 // of Take. AdmitJob is safe for concurrent use. See [Job queues] for examples.

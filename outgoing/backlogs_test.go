@@ -6,12 +6,14 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -23,6 +25,7 @@ const busyHost = "api.example.com"
 type backlogCase struct {
 	name        string
 	limits      string
+	slots       int          // of the transport's Concurrent; default: none
 	recipe      workerRecipe // default: admitting
 	workers     int          // on all replicas together
 	jobs, calls int
@@ -54,9 +57,14 @@ func jobTime(calls int, wait time.Duration) time.Duration {
 	return max(time.Minute, 3*time.Duration(calls)*(wait+usualCall))
 }
 
+// timeFor returns the time that some calls take at a share of a rate.
+func timeFor(calls int, perSecond, share float64) time.Duration {
+	return time.Duration(float64(calls) / (share * perSecond) * float64(time.Second))
+}
+
 func backlogCases() []backlogCase {
 	const second, minute, hour = time.Second, time.Minute, time.Hour
-	return slices.Concat(everyAlgorithm(), []backlogCase{
+	return slices.Concat(everyAlgorithm(), fewWorkersCases(), slotCases(), []backlogCase{
 		// Without AdmitJob, these pools stall, leave the provider idle, or make other keys wait.
 		{name: "a fast pace", limits: "20/second burst 1", workers: 300, jobs: 3000, calls: 3, speed: 0.97},
 		{name: "single calls", limits: "8/second burst 1", workers: 300, jobs: 3000, calls: 1, speed: 0.99},
@@ -66,14 +74,6 @@ func backlogCases() []backlogCase {
 		{name: "a window", limits: "600/minute fixed", workers: 300, jobs: 3000, calls: 3, speed: 0.9, mayFail: 300},
 		{name: "long jobs", limits: "1000/hour burst 1", workers: 24, jobs: 100, calls: 20, timeout: noTimeout, speed: 0.98},
 		{name: "other keys", limits: "2/second burst 1", workers: 24, jobs: 3000, calls: 1, story: otherKeysWait(12 * second), speed: 0.99},
-
-		// A pool for one key needs no AdmitJob if it has few workers.
-		{name: "few workers at a fast pace", recipe: requeueing, limits: "20/second burst 1", workers: fewWorkers(20, usualCall), jobs: 3000, calls: 3, speed: 0.99},
-		{name: "few workers for single calls", recipe: requeueing, limits: "8/second burst 1", workers: fewWorkers(8, usualCall), jobs: 3000, calls: 1, speed: 0.99},
-		{name: "few workers at a slow pace", recipe: requeueing, limits: "1/second burst 1", workers: fewWorkers(1, usualCall), jobs: 300, calls: 3, speed: 0.99, isQuick: true},
-		{name: "few workers under two limits", recipe: requeueing, limits: "100/minute; 1000/hour", workers: fewWorkers(1000.0/3600, usualCall), jobs: 1000, calls: 3, within: 121 * minute},
-		{name: "any workers under a quota", recipe: requeueing, limits: "10000/day calendar", workers: 100, jobs: 1000, calls: 3, within: 8 * second},
-		{name: "few workers in a deploy", recipe: requeueing, limits: "1/second burst 1", workers: fewWorkers(1, usualCall), jobs: 200, calls: 1, replicas: 3, story: deploy, speed: 0.9, mayFail: 6},
 
 		// The backlog follows the rule in force, and the tokens that are really used.
 		{name: "a reset", limits: "1000/month calendar", workers: 100, jobs: 1500, calls: 1, story: resetAfter(10 * minute), within: 66 * minute, mayFail: 10},
@@ -109,17 +109,80 @@ func backlogCases() []backlogCase {
 		{name: "other keys under a window", limits: "2/second burst 1; 5000/hour fixed", workers: 24, jobs: 300, calls: 50, timeout: noTimeout, story: otherKeysWait(12 * second), speed: 0.98},
 		{name: "a small quota", limits: "5/second burst 1; 1000/day calendar", workers: 300, jobs: 300, calls: 5, callLength: second, within: 24*hour + 10*minute, mayFail: 20},
 		{name: "a small window", limits: "3/second burst 1; 1000/hour fixed", workers: 300, jobs: 700, calls: 5, callLength: second, speed: 0.95, mayFail: 30},
-		{name: "few workers under a small quota", recipe: requeueing, limits: "10/second burst 1; 500/day calendar", workers: 500 / 10 / 12, jobs: 75, calls: 12, timeout: jobTime(12, 5*second), within: 24*hour + 10*minute, mayFail: 4},
 		{name: "a drained daily limit", limits: "1/second burst 1; 1000/day", workers: 24, jobs: 400, calls: 3, timeout: jobTime(3, bucket.Day/1000), speed: 0.98},
 		{name: "a slow limit at low priority", limits: "100/hour burst 5; low priority 20%", workers: 100, jobs: 100, calls: 3, timeout: 2 * jobTime(3, hour/100), within: 200 * minute, mayFail: 10},
-		{name: "a slow limit beside handlers", limits: "20/minute burst 1; low priority 20%", workers: 100, jobs: 200, calls: 3, timeout: 2 * jobTime(3, 5*second), story: handlersTake(0.097), within: 45 * minute, mayFail: 10},
-		{name: "two workers for single calls", recipe: requeueing, limits: "13/minute burst 1", workers: fewWorkers(13.0/60, usualCall), jobs: 150, calls: 1, timeout: jobTime(1, 5*second), speed: 0.99},
+		{name: "a slow limit beside handlers", limits: "30/minute burst 1; low priority 20%", workers: 100, jobs: 200, calls: 3, timeout: 2 * jobTime(3, 5*second), story: handlersTake(0.097), within: 27 * minute, mayFail: 10},
+		{name: "a slower limit beside handlers", limits: "20/minute burst 5; low priority 20%", workers: 100, jobs: 200, calls: 3, timeout: 2 * jobTime(3, 5*second), story: handlersTake(0.097), within: 45 * minute, mayFail: 10},
 		{name: "other keys under a slow limit", limits: "2/minute burst 1", workers: 1 + 1, jobs: 30, calls: 3, timeout: jobTime(3, 30*second), story: otherKeysWait(12 * second), speed: 0.98},
-		{name: "one worker under a slow limit", recipe: requeueing, limits: "5/minute burst 1", workers: fewWorkers(5.0/60, usualCall), jobs: 100, calls: 5, timeout: jobTime(5, minute/5), speed: 0.99},
-		{name: "few workers for long jobs", recipe: requeueing, limits: "4/second burst 1", workers: fewWorkers(4, usualCall), jobs: 100, calls: 12, timeout: jobTime(12, 5*second), speed: 0.99},
-		{name: "few workers beside busy handlers", recipe: requeueing, limits: "5/second; low priority 20%", workers: fewWorkers(5-4, usualCall), jobs: 200, calls: 3, story: handlersTake(4), within: 11 * minute},
+		{name: "a large burst", limits: "1/second burst 1; 1000/hour", workers: 300, jobs: 300, calls: 10, timeout: jobTime(10, 5*second), speed: 0.9},
+		{name: "a timeout and a worker on each replica", limits: "10/minute burst 1", workers: 3, jobs: 25, calls: 4, replicas: 3, timeout: jobTime(4, 6*second), speed: 0.9},
 		{name: "a short timeout", limits: "20/second burst 1", workers: 300, jobs: 600, calls: 3, timeout: 2 * second, speed: 0.25},
 	})
+}
+
+// fewWorkersCases follow the recipe "Workers": a pool for one key needs no AdmitJob if it is small, and
+// its jobs have no timeout. Such a pool is its own ideal, so the times come from the limits.
+func fewWorkersCases() []backlogCase {
+	const second, minute, hour = time.Second, time.Minute, time.Hour
+	cases := []backlogCase{
+		{name: "few workers at a fast pace", limits: "20/second burst 1", workers: fewWorkers(20, usualCall), jobs: 3000, calls: 3, within: timeFor(9000, 20, 0.99)},
+		{name: "few workers for single calls", limits: "8/second burst 1", workers: fewWorkers(8, usualCall), jobs: 3000, calls: 1, within: timeFor(3000, 8, 0.99)},
+		{name: "few workers at a slow pace", limits: "1/second burst 1", workers: fewWorkers(1, usualCall), jobs: 300, calls: 3, within: timeFor(900, 1, 0.99), isQuick: true},
+		{name: "few workers for long jobs", limits: "4/second burst 1", workers: fewWorkers(4, usualCall), jobs: 100, calls: 12, within: timeFor(1200, 4, 0.99)},
+		{name: "two workers for single calls", limits: "13/minute burst 1", workers: fewWorkers(13.0/60, usualCall), jobs: 150, calls: 1, within: timeFor(150, 13.0/60, 0.99)},
+		{name: "one worker under a slow limit", limits: "5/minute burst 1", workers: fewWorkers(5.0/60, usualCall), jobs: 100, calls: 5, within: timeFor(500, 5.0/60, 0.99)},
+		{name: "a worker on each replica", limits: "10/minute burst 1", workers: 3, jobs: 25, calls: 4, replicas: 3, within: 10 * minute},
+		{name: "few workers under two limits", limits: "100/minute; 1000/hour", workers: fewWorkers(1000.0/3600, usualCall), jobs: 1000, calls: 3, within: 121 * minute},
+		{name: "any workers under a quota", limits: "10000/day calendar", workers: 100, jobs: 1000, calls: 3, within: 8 * second},
+		{name: "few workers under a small quota", limits: "10/second burst 1; 500/day calendar", workers: 500 / 10 / 12, jobs: 75, calls: 12, within: 24*hour + 10*minute, mayFail: 4},
+		{name: "few workers in a deploy", limits: "1/second burst 1", workers: fewWorkers(1, usualCall), jobs: 200, calls: 1, replicas: 3, story: deploy, within: timeFor(200, 1, 0.9), mayFail: 6},
+		{name: "few workers beside busy handlers", limits: "5/second; low priority 20%", workers: fewWorkers(5-4, usualCall), jobs: 200, calls: 3, story: handlersTake(4), within: 11 * minute},
+
+		// A call holds its slot while it waits. With more workers than slots, handlers would wait behind them.
+		{name: "few workers with slots", limits: "10/second burst 1", slots: 4, workers: 4, jobs: 400, calls: 3, callLength: second, within: timeFor(1200, 4, 0.98)},
+		{name: "handlers share the slots", limits: "10/second burst 1; low priority 20%", slots: 10, workers: 10, jobs: 1000, calls: 3, callLength: 150 * time.Millisecond, story: handlersTake(1), within: timeFor(3000, 10-1, 0.8)},
+		{name: "handlers share more slots", limits: "30/second burst 1; low priority 20%", slots: 24, workers: 24, jobs: 2000, calls: 2, callLength: 400 * time.Millisecond, story: handlersTake(2), within: timeFor(4000, 30-2, 0.8)},
+	}
+	for i := range cases {
+		cases[i].recipe, cases[i].timeout = requeueing, noTimeout
+	}
+	return cases
+}
+
+// slotCases follow the recipe "Job queues" for a provider that also limits concurrent calls.
+func slotCases() []backlogCase {
+	const second = time.Second
+	cases := []backlogCase{
+		{name: "slots on three replicas", limits: "475/minute burst 1", slots: 10, workers: 900, jobs: 1200, calls: 3, callLength: second, replicas: 3, within: timeFor(3600, 475.0/60, 0.9)},
+		{name: "other keys beside slots", limits: "475/minute burst 1", slots: 10, workers: 475*(10+1)/60 + 1, jobs: 1200, calls: 3, callLength: second, story: otherKeysWait(12 * second), within: timeFor(3600, 475.0/60, 0.9)},
+		{name: "other keys beside few slots", limits: "20/second burst 1", slots: 2, workers: 20*(10+1) + 1, jobs: 300, calls: 3, callLength: second, story: otherKeysWait(12 * second), within: timeFor(900, 2, 0.8)},
+		{name: "slots in a crash", limits: "4/second burst 1", slots: 3, workers: 150, jobs: 300, calls: 3, callLength: second, replicas: 3, story: crashOfTheOwner, within: timeFor(900, 3, 0.8), mayFail: 30},
+	}
+	// Backlogs of five minutes, with 0.3 to 2 times the slots that the rate needs.
+	for _, p := range []struct {
+		perSecond int
+		call      time.Duration
+		slots     []int
+	}{
+		{60, 50 * time.Millisecond, []int{1, 3}},
+		{8, second, []int{3, 6, 8, 10, 16}},
+		{2, 8 * second, []int{5, 16, 20, 32}},
+	} {
+		for _, slots := range p.slots {
+			const calls = 3
+			perSecond := min(float64(p.perSecond), float64(slots)/p.call.Seconds())
+			jobs := min(1500, int(300*perSecond/calls))
+			cases = append(cases, backlogCase{
+				name: fmt.Sprint(slots, " slots for ", p.perSecond, " calls of ", p.call), limits: fmt.Sprint(p.perSecond, "/second burst 1"),
+				slots: slots, workers: 900, jobs: jobs, calls: calls, callLength: p.call,
+				timeout: max(riverTimeout, 3*calls*(5*second+p.call)), within: timeFor(jobs*calls, perSecond, 0.8), isQuick: slots == 5,
+			})
+		}
+	}
+	for i := range cases {
+		cases[i].recipe = admittingWithSlot
+	}
+	return cases
 }
 
 // everyAlgorithm returns backlogs of about 20 minutes.
@@ -196,6 +259,9 @@ func (c backlogCase) run(t *testing.T, timeout time.Duration) (got hostStats, to
 		time.Sleep(22 * time.Second) // neither at a release nor at the start of a window
 		r := &backlogRun{newJobQueue(s, c.limits), c, map[*sim.Replica]func(){}}
 		r.timeout, r.callLength = max(0, cmp.Or(c.timeout, riverTimeout)), cmp.Or(c.callLength, usualCall)
+		if c.slots > 0 {
+			r.concurrent = slotsRule("provider calls", float64(c.slots))
+		}
 		began := time.Now()
 		r.add(c.jobs, job{host: busyHost, calls: c.calls})
 		for _, replica := range s.Replicas {
@@ -278,16 +344,23 @@ func urgentJobsWait(most time.Duration) func(*backlogRun) {
 	}
 }
 
-// handlersTake makes calls without the backlog's low priority, for as long as the backlog lasts. All
-// must be served.
+// handlersTake makes calls without the backlog's low priority, for as long as the backlog lasts. They
+// share its slots, and all must be served.
 func handlersTake(perSecond float64) func(*backlogRun) {
 	return func(r *backlogRun) {
 		limits, _, _ := strings.Cut(r.backlog.limits, "; low priority")
-		call := inGateway(overHTTP(limits))(r.T, r.Replicas[0].Node, working(0))
+		call := inGateway(func(_ *testing.T, node *cluster.Node, provider action) action {
+			transport := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", limits), Concurrent: r.concurrent}
+			return post(transport, 10*time.Second, 0, provider)
+		})(r.T, r.Replicas[0].Node, working(r.callLength))
+		var calls sync.WaitGroup
+		defer calls.Wait()
 		r.repeat(time.Duration(float64(time.Second)/perSecond), func() {
-			if err := call(r.Context()); err != nil {
-				r.Errorf("a handler's call: %v", err)
-			}
+			calls.Go(func() {
+				if err := call(r.Context()); err != nil {
+					r.Errorf("a handler's call: %v", err)
+				}
+			})
 		})
 	}
 }

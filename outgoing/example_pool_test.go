@@ -82,19 +82,28 @@ func (p *pool) try(ctx context.Context, job poolJob, queue chan<- poolJob, resul
 		time.AfterFunc(delay, func() { queue <- job }) // a sleep would hold the worker
 		return
 	}
-	job.attempts++
 	err = p.do(ctx, job.account)
 	var noTurn *outgoing.WaitError
-	if errors.As(err, &noTurn) && job.attempts < maxAttempts {
-		queue <- job
+	if !errors.As(err, &noTurn) || noTurn.RetryAfter == bucket.Never {
+		results <- err
 		return
 	}
-	results <- err
+	// A quota that AdmitJob doesn't see may be used up for days, so a wait of a full hour is no attempt.
+	// The job waits no longer than that, because an operator may raise the quota.
+	if noTurn.RetryAfter < time.Hour {
+		job.attempts++
+	}
+	if job.attempts == maxAttempts {
+		results <- err
+		return
+	}
+	time.AfterFunc(min(noTurn.RetryAfter, time.Hour), func() { queue <- job })
 }
 
-// A pool that serves many keys asks AdmitJob before each job. A busy key then holds only as many workers
-// as it has calls in 10 s plus the length of a call, and at least one. Run more, or other keys wait.
-// A job queue such as River or asynq takes the place of the type pool; see docs/recipes.md.
+// A pool that serves many keys asks AdmitJob before each job. Each busy key then holds only as many
+// workers as its rate allows calls in 10 s plus the length of a call, and at least one. Run more, or other
+// keys wait. A job queue such as River or asynq takes the place of the type pool. docs/recipes.md has
+// those, and what to add if the transport has Concurrent.
 func ExampleTransport_jobQueue() {
 	var received atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { received.Add(1) }))

@@ -51,6 +51,7 @@ type worker func(ctx context.Context, j *job) error
 type jobQueue struct {
 	*sim.Cluster
 	rule       *bucket.Rule
+	concurrent *bucket.Rule  // the provider's limit on concurrent calls, or nil
 	timeout    time.Duration // of a job; 0 for none
 	callLength time.Duration
 	due        chan *job
@@ -229,7 +230,7 @@ func (q *jobQueue) receive(ctx context.Context, host string) (pause time.Duratio
 // transport returns the printed transport, which leads to the provider.
 func (q *jobQueue) transport(node *cluster.Node) *outgoing.Transport {
 	transport := workerTransport(node, q.rule)
-	transport.Pause = outgoing.RetryAfter
+	transport.Concurrent, transport.Pause = q.concurrent, outgoing.RetryAfter
 	transport.Base = sender(func(r *http.Request) (*http.Response, error) {
 		pause, err := q.receive(r.Context(), r.URL.Host)
 		switch {
@@ -294,12 +295,34 @@ func mailing(q *jobQueue, node *cluster.Node) worker {
 
 // admitting is the worker of the recipe "Job queues". The printed one differs only in River's types,
 // and runs in test/integration/jobqueues.
-func admitting(q *jobQueue, node *cluster.Node) worker { return admittingWith(q.transport(node)) }
+func admitting(q *jobQueue, node *cluster.Node) worker {
+	transport := q.transport(node)
+	return admittingTo(transport, func(ctx context.Context, j *job) error { return j.do(ctx, transport) })
+}
 
-func admittingWith(transport *outgoing.Transport) worker {
+// admittingWithSlot is the same for a transport with Concurrent: a job holds a slot of a second rule.
+func admittingWithSlot(q *jobQueue, node *cluster.Node) worker {
+	transport, jobSlots := q.transport(node), slotsRule("provider jobs", float64(q.concurrent.Capacity()))
+	return admittingTo(transport, func(ctx context.Context, j *job) error {
+		slotCtx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		release, _, err := node.AcquireWait(slotCtx, jobSlots, j.host)
+		if errors.Is(err, context.DeadlineExceeded) {
+			return snooze(time.Second)
+		}
+		if err != nil {
+			return err
+		}
+		defer release()
+		return j.do(ctx, transport)
+	})
+}
+
+// admittingTo passes on the jobs that AdmitJob admits, and the urgent ones.
+func admittingTo(transport *outgoing.Transport, work worker) worker {
 	return func(ctx context.Context, j *job) error {
 		if j.isUrgent {
-			return j.do(ctx, transport)
+			return work(ctx, j)
 		}
 		delay, err := transport.Limiter.AdmitJob(ctx, transport.Rule, j.host, 1)
 		if err != nil {
@@ -308,6 +331,6 @@ func admittingWith(transport *outgoing.Transport) worker {
 		if delay > 0 {
 			return snooze(delay)
 		}
-		return j.do(ctx, transport)
+		return work(ctx, j)
 	}
 }

@@ -89,6 +89,9 @@ func (g gateway) transports(node *cluster.Node, provider http.RoundTripper) (use
 	return users, jobs
 }
 
+// batchWorkers returns the size of a batch's pool by the recipe.
+func batchWorkers(jobs *outgoing.Transport) int { return 2 * int(jobs.Concurrent.Capacity()) }
+
 func slotsRule(name string, slots float64) *bucket.Rule {
 	return bucket.MustRule(name, fmt.Sprintf("%.0f concurrent", math.Ceil(slots)))
 }
@@ -157,7 +160,7 @@ func (g gateway) run(s *sim.Cluster) gatewayResult {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	defer stop()
-	workerCount := int(jobs[0].Concurrent.Capacity()) + 10
+	workerCount := batchWorkers(jobs[0])
 	if g.withoutBatch {
 		workerCount = 0
 	}

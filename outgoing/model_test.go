@@ -151,9 +151,27 @@ func TestBatchOutlastsADailyLimit(t *testing.T) {
 		jobs.Rule = users.Rule.LowPriority(20)
 		q.timeout, q.callLength = time.Hour, 20*time.Second
 		q.add(300, job{host: busyHost, calls: 1})
-		q.start(int(jobs.Concurrent.Capacity()), requeueingWith(jobs))
+		q.start(batchWorkers(jobs), requeueingWith(jobs))
 		if got := q.await(busyHost, 2*bucket.Day+2*time.Hour); got.failedAttempts > 0 || got.sentCalls != 300 {
 			q.Errorf("%d attempts have failed, and %d calls are sent; want 0 and 300", got.failedAttempts, got.sentCalls)
+		}
+	})
+}
+
+// Jobs do work of their own between their calls. The batch has enough workers to reach the limit anyway.
+func TestBatchWithWorkOfItsOwn(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		const jobs, perSecond = 1000, 6
+		users := modelTransport(node, "large")
+		users.Rule, users.Requests = bucket.MustRule("tokens", "2000000/minute"), bucket.MustRule("requests", "360/minute burst 5")
+		batch := batchTransport(users, 0)
+		call, began := post(batch, 0, 0, working(500*time.Millisecond)), time.Now()
+		unsent := workThrough(jobs, batchWorkers(batch), func(int) error {
+			time.Sleep(time.Second)
+			return call(t.Context())
+		})
+		if took, within := time.Since(began), timeFor(jobs, perSecond, 0.95); unsent > 0 || took > within {
+			t.Errorf("the jobs take %v, and %d got no turn; want all within %v", took, unsent, within)
 		}
 	})
 }
@@ -202,7 +220,7 @@ func TestJobClosesBeforeItsNextCall(t *testing.T) {
 				return answering(fine, io.NopCloser(strings.NewReader("an answer")))(r)
 			})
 			jobs, began := batchTransport(users, 0), time.Now()
-			workThrough(10, int(jobs.Concurrent.Capacity()), func(int) error {
+			workThrough(10, batchWorkers(jobs), func(int) error {
 				for range 2 {
 					w, err := get(t.Context(), jobs)
 					if err != nil {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -24,11 +26,16 @@ func withQueue(t *testing.T, limits string, test func(*jobQueue, *cluster.Node))
 	sim.Run(t, func(s *sim.Cluster) { test(newJobQueue(s, limits), s.StartAlone().Node) })
 }
 
-// withEachWorker runs a test with each of the printed workers.
+// withEachWorker runs a test with each of the printed workers. Only with AdmitJob do jobs have a timeout.
 func withEachWorker(t *testing.T, limits string, test func(*jobQueue, *cluster.Node, worker)) {
 	for name, recipe := range map[string]workerRecipe{"HTTP": requeueing, "mail": mailing, "AdmitJob": admitting} {
 		t.Run(name, func(t *testing.T) {
-			withQueue(t, limits, func(q *jobQueue, node *cluster.Node) { test(q, node, recipe(q, node)) })
+			withQueue(t, limits, func(q *jobQueue, node *cluster.Node) {
+				if name != "AdmitJob" {
+					q.timeout = 0
+				}
+				test(q, node, recipe(q, node))
+			})
 		})
 	}
 }
@@ -94,7 +101,7 @@ func TestSlowCallsKeepTheRate(t *testing.T) {
 		for _, length := range []time.Duration{time.Second, 19 * time.Second} {
 			t.Run(fmt.Sprint(perMinute, " of ", length), func(t *testing.T) {
 				withQueue(t, fmt.Sprint(perMinute, "/minute burst 1"), func(q *jobQueue, node *cluster.Node) {
-					q.callLength = length
+					q.timeout, q.callLength = 0, length
 					q.add(2*perMinute, job{host: busyHost, calls: 1})
 					q.start(fewWorkers(float64(perMinute)/60, length), requeueing(q, node))
 					q.wantLatency(busyHost, 2*time.Minute+length)
@@ -126,6 +133,9 @@ func TestHandlersPassABacklog(t *testing.T) {
 					sim.Long(t)
 				}
 				withQueue(t, limit+"; low priority 20%", func(q *jobQueue, node *cluster.Node) {
+					if workers == fewWorkers(perSecond, usualCall) {
+						q.timeout = 0
+					}
 					jobs := int(400 * perSecond)
 					q.add(jobs, job{host: busyHost, calls: 1})
 					q.start(workers, recipe(q, node))
@@ -192,19 +202,6 @@ func TestShortJobsBesideLongOnes(t *testing.T) {
 	}
 }
 
-// AdmitJob doesn't see a concurrency limit, so the pool has no more workers than that has slots.
-func TestJobsUnderAConcurrencyLimit(t *testing.T) {
-	withQueue(t, "50/second burst 1", func(q *jobQueue, node *cluster.Node) {
-		const slots = 4
-		q.callLength = 2 * time.Second
-		transport := q.transport(node)
-		transport.Concurrent = slotsRule("calls", slots)
-		q.add(200, job{host: busyHost, calls: 3})
-		q.start(slots, admittingWith(transport))
-		q.wantLatency(busyHost, 200*3*q.callLength/slots+10*time.Second)
-	})
-}
-
 // The example's pool does every job of a command. One account uses up its window several times, and
 // holds up no other.
 func TestPlainPool(t *testing.T) {
@@ -236,6 +233,78 @@ func TestPlainPool(t *testing.T) {
 			q.Errorf("run() = %v after %v, want the context's error after a minute", err, time.Since(began))
 		}
 	})
+}
+
+// The example's pool outlasts a daily quota that AdmitJob doesn't see.
+func TestPlainPoolOutlastsAnUnseenQuota(t *testing.T) {
+	quota := bucket.MustRule("daily", "500/day calendar")
+	inRequests := func(q *jobQueue, node *cluster.Node) []*outgoing.Transport {
+		transport := q.transport(node)
+		transport.Requests, transport.Concurrent = quota, slotsRule("calls", 100)
+		return []*outgoing.Transport{transport}
+	}
+	atASecondProvider := func(q *jobQueue, node *cluster.Node) []*outgoing.Transport {
+		second := q.transport(node)
+		second.Rule = quota
+		return []*outgoing.Transport{q.transport(node), second}
+	}
+	for name, tt := range map[string]struct {
+		transports  func(*jobQueue, *cluster.Node) []*outgoing.Transport // a job calls each once
+		raisedAfter time.Duration                                        // or 0 for never
+		within      time.Duration
+	}{
+		"in Requests":          {inRequests, 0, 24*time.Hour + 10*time.Minute},
+		"at a second provider": {atASecondProvider, 0, 24*time.Hour + 10*time.Minute},
+		"raised":               {inRequests, 90 * time.Minute, 150 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Long(t)
+			withQueue(t, "5/second burst 1", func(q *jobQueue, node *cluster.Node) {
+				const jobs = 800
+				transports, began := tt.transports(q, node), time.Now()
+				var done atomic.Int64
+				p := pool{workers: 5*10 + 1, transport: transports[0], do: func(ctx context.Context, account string) error {
+					for _, transport := range transports {
+						if err := (&job{host: account, calls: 1}).do(ctx, transport); err != nil {
+							return err
+						}
+					}
+					done.Add(1)
+					return nil
+				}}
+				if tt.raisedAfter > 0 {
+					time.AfterFunc(tt.raisedAfter, func() {
+						if err := operator.Change(node, quota, "5000/day calendar"); err != nil {
+							q.Error(err)
+						}
+					})
+				}
+				_ = p.run(q.Context(), slices.Repeat([]string{busyHost}, jobs))
+				if took := time.Since(began); done.Load() != jobs || took > tt.within {
+					q.Errorf("%d jobs are done after %v, want %d within %v", done.Load(), took, jobs, tt.within)
+				}
+			})
+		})
+	}
+}
+
+// The example's pool reports a job that keeps getting no turn, or never can.
+func TestPlainPoolGivesUp(t *testing.T) {
+	for retryAfter, wantTries := range map[time.Duration]int{time.Minute: maxAttempts, bucket.Never: 1} {
+		t.Run(retryAfter.String(), func(t *testing.T) {
+			withQueue(t, "5/second burst 1", func(q *jobQueue, node *cluster.Node) {
+				noTurn, tries, began := &outgoing.WaitError{RetryAfter: retryAfter}, 0, time.Now()
+				p := pool{workers: 1, transport: q.transport(node), do: func(context.Context, string) error {
+					tries++
+					return noTurn
+				}}
+				err := p.run(q.Context(), []string{busyHost})
+				if want := time.Duration(wantTries-1) * time.Minute; !errors.Is(err, noTurn) || tries != wantTries || time.Since(began) != want {
+					q.Errorf("run() = %v after %d tries in %v, want the WaitError after %d in %v", err, tries, time.Since(began), wantTries, want)
+				}
+			})
+		})
+	}
 }
 
 // The quota ends between a POST and its redirect. The job is requeued although the provider has

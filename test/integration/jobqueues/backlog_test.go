@@ -33,7 +33,23 @@ const (
 
 func TestRiverWorksOffABacklog(t *testing.T) {
 	t.Parallel()
-	ctx, p := t.Context(), startProvider(t)
+	runRiver(t, riverConfig(startNode(t)), startProvider(t, 0), backlogJobs)
+}
+
+// The slots allow half of the rate. Without a slot for each job, the calls would queue for the
+// transport's slots until their jobs time out.
+func TestRiverUnderAConcurrencyLimit(t *testing.T) {
+	t.Parallel()
+	node := startNode(t)
+	config := riverConfig(node)
+	config.Workers = river.NewWorkers()
+	river.AddWorker(config.Workers, newSlotWorker(node))
+	runRiver(t, config, startProvider(t, time.Second), 90)
+}
+
+// runRiver works off a backlog.
+func runRiver(t *testing.T, config *river.Config, p *provider, jobs int) {
+	ctx := t.Context()
 	pool, err := pgxpool.New(ctx, postgres.New(t).URL("root"))
 	must(t, err)
 	defer pool.Close()
@@ -42,31 +58,30 @@ func TestRiverWorksOffABacklog(t *testing.T) {
 	_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
 	must(t, err)
 
-	config := riverConfig(startNode(t))
 	config.JobTimeout = jobTimeout
 	client, err := river.NewClient(riverpgxv5.New(pool), config)
 	must(t, err)
-	for _, args := range p.jobs(backlogJobs) {
+	for _, args := range p.jobs(jobs) {
 		_, err := client.Insert(ctx, args, nil)
 		must(t, err)
 	}
 	must(t, client.Start(ctx))
 	defer client.StopAndCancel(ctx)
 
-	count := func(condition string) (jobs int) {
-		must(t, pool.QueryRow(ctx, "SELECT count(*) FROM river_job WHERE "+condition).Scan(&jobs))
-		return jobs
+	count := func(condition string) (n int) {
+		must(t, pool.QueryRow(ctx, "SELECT count(*) FROM river_job WHERE "+condition).Scan(&n))
+		return n
 	}
 	program.AwaitTrue(t, "all jobs to be done", func() bool {
 		if failed := count("errors IS NOT NULL OR attempt > 1"); failed > 0 {
 			t.Fatalf("%d jobs have used an attempt, want 0", failed)
 		}
-		return count("state = 'completed'") == backlogJobs
+		return count("state = 'completed'") == jobs
 	})
 	if count("metadata ? 'snoozes'") == 0 {
 		t.Error("no job was postponed, so the backlog is too short")
 	}
-	p.wantEachCallOnce(backlogJobs)
+	p.wantEachCallOnce(jobs)
 }
 
 func TestAsynqWorksOffABacklog(t *testing.T) {
@@ -84,7 +99,7 @@ func TestAsynqRunsALastTry(t *testing.T) {
 
 // runAsynq works off a backlog, and returns how often a task was postponed.
 func runAsynq(t *testing.T, tasks int, option asynq.Option) (postponed int64) {
-	p, redis := startProvider(t), asynq.RedisClientOpt{Network: "unix", Addr: program.StartRedis(t)}
+	p, redis := startProvider(t, 0), asynq.RedisClientOpt{Network: "unix", Addr: program.StartRedis(t)}
 	client := asynq.NewClient(redis)
 	defer client.Close()
 	for _, args := range p.jobs(tasks) {
@@ -125,9 +140,10 @@ type provider struct {
 	calls map[string]int
 }
 
-func startProvider(t *testing.T) *provider {
+func startProvider(t *testing.T, callLength time.Duration) *provider {
 	p := &provider{t: t, calls: map[string]int{}}
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		time.Sleep(callLength)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.calls[r.URL.Path]++

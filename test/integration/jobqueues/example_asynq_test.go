@@ -22,7 +22,8 @@ func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.
 // asynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
 func asynqConfig() asynq.Config {
 	return asynq.Config{
-		// A busy account can hold about 200 workers: its calls in 10 s. Run more, or others wait.
+		// In all replicas together, each busy account can hold about 200 workers: the calls that its
+		// rate allows in 10 s. Run more, or others wait.
 		Concurrency: 300,
 		IsFailure: func(err error) bool { // a postponed task uses no retry
 			_, isPostponed := errors.AsType[*postponedError](err)

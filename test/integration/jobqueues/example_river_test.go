@@ -37,7 +37,8 @@ func riverConfig(node bucket.Limiter) *river.Config {
 	river.AddWorker(workers, &SyncWorker{syncer: syncer{node, newTransport(node)}})
 	return &river.Config{
 		Workers: workers,
-		// A busy account can hold about 200 workers: its calls in 10 s. Run more, or others wait.
+		// In all replicas together, each busy account can hold about 200 workers: the calls that its
+		// rate allows in 10 s. Run more, or others wait.
 		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 300}},
 	}
 }
