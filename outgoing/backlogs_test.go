@@ -152,9 +152,10 @@ func fewWorkersCases() []backlogCase {
 // slotCases follow the recipe "Job queues" for a provider that also limits concurrent calls.
 func slotCases() []backlogCase {
 	const second = time.Second
+	const realSecond = second + 20*time.Millisecond // a call of a second, with its round trip
 	cases := []backlogCase{
-		{name: "slots on three replicas", limits: "475/minute burst 1", slots: 10, workers: 900, jobs: 1200, calls: 3, callLength: second, replicas: 3, within: timeFor(3600, 475.0/60, 0.9)},
-		{name: "other keys beside slots", limits: "475/minute burst 1", slots: 10, workers: 475*(10+1)/60 + 1, jobs: 1200, calls: 3, callLength: second, story: otherKeysWait(12 * second), within: timeFor(3600, 475.0/60, 0.9)},
+		{name: "slots on three replicas", limits: "475/minute burst 1", slots: 10, workers: 900, jobs: 1200, calls: 3, callLength: realSecond, replicas: 3, within: timeFor(3600, 475.0/60, 0.9)},
+		{name: "other keys beside slots", limits: "475/minute burst 1", slots: 10, workers: 475*(10+1)/60 + 1, jobs: 1200, calls: 3, callLength: realSecond, story: otherKeysWait(12 * second), within: timeFor(3600, 475.0/60, 0.9)},
 		{name: "other keys beside few slots", limits: "20/second burst 1", slots: 2, workers: 20*(10+1) + 1, jobs: 300, calls: 3, callLength: second, story: otherKeysWait(12 * second), within: timeFor(900, 2, 0.8)},
 		{name: "slots in a crash", limits: "4/second burst 1", slots: 3, workers: 150, jobs: 300, calls: 3, callLength: second, replicas: 3, story: crashOfTheOwner, within: timeFor(900, 3, 0.8), mayFail: 30},
 	}

@@ -149,7 +149,7 @@ func TestBatchOutlastsADailyLimit(t *testing.T) {
 		users.Rule, users.Base = q.rule, q.transport(node).Base
 		jobs := batchTransport(users, 1100)
 		jobs.Rule = users.Rule.LowPriority(20)
-		q.timeout, q.callLength = time.Hour, 20*time.Second
+		q.timeout, q.callLength = 0, 20*time.Second
 		q.add(300, job{host: busyHost, calls: 1})
 		q.start(batchWorkers(jobs), requeueingWith(jobs))
 		if got := q.await(busyHost, 2*bucket.Day+2*time.Hour); got.failedAttempts > 0 || got.sentCalls != 300 {
@@ -172,6 +172,21 @@ func TestBatchWithWorkOfItsOwn(t *testing.T) {
 		})
 		if took, within := time.Since(began), timeFor(jobs, perSecond, 0.95); unsent > 0 || took > within {
 			t.Errorf("the jobs take %v, and %d got no turn; want all within %v", took, unsent, within)
+		}
+	})
+}
+
+// The workers share the slots, so a job takes twice as long as its calls. Without a timeout, it ends anyway.
+func TestBatchOfLongJobs(t *testing.T) {
+	withQueue(t, "160000/minute", func(q *jobQueue, node *cluster.Node) {
+		users := modelTransport(node, "large")
+		users.Rule, users.Base = q.rule, q.transport(node).Base
+		jobs := batchTransport(users, 1500)
+		q.timeout, q.callLength = 0, 3*time.Minute
+		q.add(20, job{host: busyHost, calls: 12})
+		q.start(batchWorkers(jobs), requeueingWith(jobs))
+		if got := q.await(busyHost, 150*time.Minute); got.sentCalls != got.neededCalls {
+			q.Errorf("%d calls are sent, want %d", got.sentCalls, got.neededCalls)
 		}
 	})
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -202,6 +204,27 @@ func TestShortJobsBesideLongOnes(t *testing.T) {
 	}
 }
 
+// A healthy backlog delivers some jobs many times, so a queue that caps deliveries would drop them.
+func TestJobsArePostponedManyTimes(t *testing.T) {
+	withQueue(t, "2/second burst 1", func(q *jobQueue, node *cluster.Node) {
+		const usualCap = 5
+		var mu sync.Mutex
+		deliveries, work := map[*job]int{}, admitting(q, node)
+		q.add(200, job{host: busyHost, calls: 10})
+		q.timeout = jobTime(10, 5*time.Second)
+		q.start(100, func(ctx context.Context, j *job) error {
+			mu.Lock()
+			deliveries[j]++
+			mu.Unlock()
+			return work(ctx, j)
+		})
+		got := q.await(busyHost, time.Hour)
+		if most := slices.Max(slices.Collect(maps.Values(deliveries))); got.failedAttempts > 0 || most <= usualCap {
+			q.Errorf("%d attempts have failed, and a job is delivered up to %d times; want 0 and over %d, or the recipe needn't mention a cap", got.failedAttempts, most, usualCap)
+		}
+	})
+}
+
 // The example's pool does every job of a command. One account uses up its window several times, and
 // holds up no other.
 func TestPlainPool(t *testing.T) {
@@ -286,6 +309,29 @@ func TestPlainPoolOutlastsAnUnseenQuota(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Jobs call one provider once, and another three times, under a quota. They ask for the scarcer one, or
+// all would start at midnight, and be halfway when the quota ends.
+func TestJobsAskForTheScarcerProvider(t *testing.T) {
+	sim.Long(t)
+	withQueue(t, "8/second burst 1", func(q *jobQueue, node *cluster.Node) {
+		const jobs = 800
+		ample, scarce := q.transport(node), q.transport(node)
+		scarce.Rule = bucket.MustRule("scarce", "5/second burst 1; 1000/day calendar")
+		p := pool{workers: 500, transport: scarce, do: func(ctx context.Context, account string) error {
+			if err := (&job{host: account, calls: 1}).do(ctx, ample); err != nil {
+				return err
+			}
+			return (&job{host: account, calls: 3}).do(ctx, scarce)
+		}}
+		ctx, cancel := context.WithTimeout(q.Context(), 2*bucket.Day+time.Hour)
+		defer cancel()
+		const mostCalls = 4 * jobs * 11 / 10
+		if err, sent := p.run(ctx, slices.Repeat([]string{busyHost}, jobs)), q.stats(busyHost).sentCalls; err != nil || sent > mostCalls {
+			q.Errorf("run() = %v after %d calls, want nil after at most %d", err, sent, mostCalls)
+		}
+	})
 }
 
 // The example's pool reports a job that keeps getting no turn, or never can.

@@ -51,8 +51,8 @@ func (h *syncHandler) ProcessTask(ctx context.Context, task *asynq.Task) error {
 		return fmt.Errorf("%w: %w", err, asynq.SkipRetry)
 	}
 	if isLastTry(ctx) {
-		// After its last try, asynq archives a task even if IsFailure says no. So run it now. With
-		// MaxRetry(0) that is every try, so allow tasks at least one retry.
+		// After its last try, asynq archives a task even if IsFailure says no. So run it now, even
+		// without a job's slot. With MaxRetry(0) that is every try, so allow tasks at least one retry.
 		return h.sync(ctx, args)
 	}
 	// The transport's key is the URL's host, unless you set Key.
