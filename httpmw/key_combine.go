@@ -31,8 +31,8 @@ func All(keys ...Key) Key {
 // The first function's keys stay as they are, so adding a fallback keeps their usage, blocks,
 // overrides and exceptions. The other keys begin with the index of their function, as in
 // "1:203.0.113.7", and are replaced by a digest if they have more than 256 bytes. A key of the first
-// function gets the index 0 only if it looks like such a key. So a client can't reach the bucket of
-// an address through the X-User header.
+// function that looks like those gets the prefix "0:". So a client can't reach the bucket of an
+// address through the X-User header.
 //
 // FirstOf panics if it is given no functions or a nil function.
 func FirstOf(keys ...Key) Key {
