@@ -62,6 +62,30 @@ func TestFirstOfKeepsTheFirstKeys(t *testing.T) {
 	}
 }
 
+// An exception gets a warning unless FirstOf can produce its key.
+func TestExceptionsUnderFirstOf(t *testing.T) {
+	userOrAddress := firstOf(byUser, byAddress)
+	for _, tt := range []struct {
+		key       Key[call]
+		exception string
+		want      bool
+	}{
+		{userOrAddress, "acme", true},
+		{userOrAddress, "0:acme", false},
+		{userOrAddress, "0:1:acme", true},
+		{userOrAddress, "1:203.0.113.7", true},
+		{userOrAddress, "10.0.0.0/8", false},
+		{firstOf(userOrAddress, everybody), "10.0.0.0/8", false},
+		{firstOf(byAddress, everybody), "10.0.0.0/8", true},
+		{firstOf(Hashed(byUser), everybody), "acme", false},
+		{firstOf(Hashed(byUser), everybody), hexHash("acme"), true},
+	} {
+		if got := tt.key.canProduce(tt.exception); got != tt.want {
+			t.Errorf("%s: canProduce(%q) = %t, want %t", tt.key.Source.Text, tt.exception, got, tt.want)
+		}
+	}
+}
+
 // No two clients share a key, however FirstOf is nested or wrapped. One client tries to take the key
 // of the other: it calls itself by that key, or by a part or a variant of it.
 func TestNoTwoClientsShareAKey(t *testing.T) {
