@@ -72,6 +72,7 @@ func (a *api) authKey(r *http.Request, header string) (string, error) {
 }
 
 func (a *api) clientKey(r *http.Request) (string, error) {
+	r = r.WithContext(middleware.WithLogger(r.Context(), a.service.Log())) // for warnings about proxies
 	if a.options.Client != nil {
 		return keyOf(r, a.options.Client, "client")
 	}

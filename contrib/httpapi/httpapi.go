@@ -74,8 +74,8 @@ type Options struct {
 	// X-Forwarded-For, which the proxy must set.
 	Client httpmw.Key
 	// Log receives up to 10 records a minute for wrong tokens and for requests that a web page
-	// could have sent, and a warning for each rule whose requests lack their key. Default:
-	// slog.Default().
+	// could have sent, a warning for each rule whose requests lack their key, and one if Hops seems
+	// to be wrong. Default: slog.Default().
 	Log *slog.Logger
 }
 

@@ -128,8 +128,9 @@ func TestUnixSocket(t *testing.T) {
 		{false, lines("203.0.113.7"), ""},
 	} {
 		f, _ := New(Config{TrustUnix: x.isTrusted, TrustedProxies: prefixes("10.0.0.0/8")})
-		if client, ok := f.Client("@", true, x.lines); ok != (x.want != "") || ok && client.String() != x.want {
-			t.Errorf("%+v: Client() = %v, %t; want %q", x, client, ok, x.want)
+		client := f.Follow("@", true, x.lines).Client
+		if ok := client.IsValid(); ok != (x.want != "") || ok && client.String() != x.want {
+			t.Errorf("%+v: Follow() finds %v, want %q", x, client, x.want)
 		}
 	}
 }

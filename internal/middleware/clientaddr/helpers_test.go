@@ -68,8 +68,8 @@ func find(t tester, cfg Config, peer string, lines ...string) string {
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
-	client, ok := f.Client(peer, false, lines)
-	if !ok {
+	client := f.Follow(peer, false, lines).Client
+	if !client.IsValid() {
 		return ""
 	}
 	return f.Key(client)

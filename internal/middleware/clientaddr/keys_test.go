@@ -39,7 +39,7 @@ func TestOnlyClientsAreFoundByEmbeddedAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.Trusts(tunnel) {
+	if f.trustsHop(tunnel, 0) {
 		t.Errorf("the proxy %v is trusted", tunnel)
 	}
 }

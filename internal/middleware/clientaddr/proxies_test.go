@@ -80,28 +80,35 @@ func chains() []chain {
 	}
 }
 
-// TestProxyChains sends each chain unchanged, and with forged headers of the client.
-func TestProxyChains(t *testing.T) {
+// forged returns the lines of the header after each of many forgeries by the client. It returns
+// nothing if the first proxy overwrites the header.
+func (c chain) forged() (all [][]string) {
 	forgeries := []string{
 		"198.51.100.1", "127.0.0.1", "10.0.0.1, 10.0.0.2", "for=198.51.100.1", `for="198.51.100.1`, `for="\`, `"`, `\"`, `x="a, b`,
 		"for=10.0.0.1;for=10.0.0.2", "unknown", "_x", "", ",", ", ,;,", "::1", "[::1", "%", "\x00", `for="[::1]:80";by="`,
 	}
+	for _, forgery := range forgeries {
+		switch c.appends {
+		case "":
+			return nil
+		case "\n":
+			all = append(all, slices.Concat(lines(forgery), c.lines))
+		default:
+			all = append(all, slices.Concat(lines(forgery+c.appends+c.lines[0]), c.lines[1:]))
+		}
+	}
+	return all
+}
+
+// TestProxyChains sends each chain unchanged, and with forged headers of the client.
+func TestProxyChains(t *testing.T) {
 	for _, c := range chains() {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := Config{TrustedProxies: c.trusted, Header: c.header}
 			wantKey(t, cfg, c.peer, c.lines, c.want)
 			wantKey(t, cfg, "192.0.2.66:4711", c.lines, "192.0.2.66") // a stranger
-			for _, forged := range forgeries {
-				got := slices.Clone(c.lines)
-				switch c.appends {
-				case "":
-					continue
-				case "\n":
-					got = append([]string{forged}, got...)
-				default:
-					got[0] = forged + c.appends + got[0]
-				}
-				wantKey(t, cfg, c.peer, got, c.want)
+			for _, forged := range c.forged() {
+				wantKey(t, cfg, c.peer, forged, c.want)
 			}
 		})
 	}

@@ -1,0 +1,93 @@
+package clientaddr
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// maxHops is the largest number of proxies in a chain. Real chains are shorter. The bound limits
+// the work for a header with many trusted addresses.
+const maxHops = 64
+
+// Chain is what a Finder has learned about the proxies that a request has passed. The zero value
+// stands for a request without an address.
+type Chain struct {
+	// Client is the first untrusted address, or else the last one that could be read. It is zero if
+	// the request has no address.
+	Client netip.Addr
+
+	peer netip.Addr // the other end of the connection; zero on a Unix socket
+	kind chainKind
+}
+
+// chainKind says how the header of a request fits the trusted proxies.
+type chainKind int
+
+const (
+	direct    chainKind = iota // the peer isn't a proxy
+	proxied                    // trusted proxies have named the client, as far as they can be read
+	unnamed                    // the peer is trusted, but the header has no address from it
+	tooShort                   // the header has addresses, but fewer than TrustedHops
+	untrusted                  // the header goes on beyond Client, which isn't trusted
+)
+
+// Follow finds the client of a request. remote is the connection's remote address, and lines holds
+// the values of the proxy header.
+func (f *Finder) Follow(remote string, overUnix bool, lines []string) Chain {
+	peer, hasAddress := parsePeer(remote)
+	isTrustedSocket := overUnix && f.cfg.TrustUnix
+	if !hasAddress && !isTrustedSocket {
+		return Chain{}
+	}
+	client, kind := f.read(peer, lines)
+	return Chain{Client: client, peer: peer, kind: kind}
+}
+
+// read reads the header that peer has sent, if peer is trusted.
+func (f *Finder) read(peer netip.Addr, lines []string) (client netip.Addr, kind chainKind) {
+	isTrusted := f.trustsHop(peer, 0)
+	switch {
+	case !isTrusted && len(lines) == 0:
+		return peer, direct
+	case !isTrusted:
+		return peer, untrusted
+	case f.syntax != nil:
+		return f.readList(peer, lines)
+	case len(lines) == 1:
+		if client, ok := parseAddress(trim(lines[0]), isPort); ok {
+			return client, proxied
+		}
+	}
+	return peer, unnamed
+}
+
+// readList reads a header to which each proxy appends. It goes from right to left, for as long as
+// it finds trusted proxies.
+func (f *Finder) readList(peer netip.Addr, lines []string) (client netip.Addr, kind chainKind) {
+	client, kind = peer, unnamed
+	hop := 0
+	for _, rest := range slices.Backward(lines) {
+		for more := true; more; hop++ {
+			if !f.trustsHop(client, hop) {
+				return client, untrusted
+			}
+			var element string
+			element, rest, more = f.syntax.cut(rest)
+			next, ok := f.syntax.address(element)
+			if !ok || hop == maxHops {
+				return client, kind
+			}
+			client, kind = next, proxied
+		}
+	}
+	if 0 < hop && hop < f.cfg.TrustedHops {
+		return client, tooShort
+	}
+	return client, kind
+}
+
+// trustsHop reports whether the proxy at the given position in the chain is trusted. Hop 0 is the
+// direct peer. A zero address stands for a trusted proxy on a Unix socket.
+func (f *Finder) trustsHop(proxy netip.Addr, hop int) bool {
+	return hop < f.cfg.TrustedHops || !proxy.IsValid() || f.proxies.Contain(proxy)
+}
