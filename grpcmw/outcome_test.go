@@ -34,7 +34,7 @@ func TestUnseenOutcomesStayCharged(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			node, rule := newNode(t), bucket.MustRule("login", "5/hour fixed")
-			limits := newLimit(node, rule, everybody, grpcmw.OnlyStatus(codes.Unauthenticated), grpcmw.Log(slog.New(slog.DiscardHandler)))
+			limits := grpcmw.New(node, everybody, grpcmw.Log(slog.New(slog.DiscardHandler))).With(rule, grpcmw.OnlyStatus(codes.Unauthenticated))
 			c := serve(t, limits, service{unary: x.handler, duplex: func(s testgrpc.TestService_FullDuplexCallServer) error { return x.handler(s.Context()) }})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()

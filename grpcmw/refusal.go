@@ -47,7 +47,7 @@ func Refused(f func(*Call, Refusal) error) Option {
 		if f == nil {
 			return errors.New("Refused has no function; remove the option for the default statuses")
 		}
-		if c != &l.defaults {
+		if l.isForOneRule(c) {
 			return errors.New("Refused applies to all rules; pass it to New, and check Refusal.Rule")
 		}
 		l.service.refused = f
