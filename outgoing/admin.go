@@ -24,7 +24,5 @@ func (l limits) register() limits {
 // providerKeySource describes the key of outgoing calls, so that an operator can look up a provider
 // on the admin page.
 func providerKeySource() catalog.Source {
-	const field = "provider"
-	key := func(v catalog.Values) (string, error) { return v[field], nil }
-	return catalog.Source{Text: field, Fields: []string{field}, Key: key}
+	return catalog.SingleField("provider", func(key string) (string, error) { return key, nil })
 }

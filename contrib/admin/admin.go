@@ -43,11 +43,12 @@
 //
 // /give and /reset need the customer's plan, unless [Options.Find] knows it.
 //
-// key is the customer's API key, address or the like. If a key function reads several parts of a
-// request, send each under its name on the page, such as "field:address". Alternatively, send the
-// final key, which may be empty, in the exact field. That field is required to change a bucket that
-// all clients share. If several rules have the same name, the text field selects one by its
-// definition in the program.
+// key is the customer's API key, address or the like. Under FirstOf it can be any one input, but
+// only /peek accepts a value that fits two. If a key function combines several parts of a request,
+// or reads the route or the method, send each under its name on the page, such as "field:address".
+// Alternatively, send the final key, which may be empty, in the exact field. That field is required
+// to change a bucket that all clients share. If several rules have the same name, the text field
+// selects one by its definition in the program.
 //
 // Responses are JSON, or the page for a browser, which asks for confirmation before a change. The
 // response to a change has Effects, which are computed from the rules before and after it, and the

@@ -24,8 +24,20 @@ type Source struct {
 	Text string
 	// Fields names the parts of a request that the function reads, for example "header X-Api-Key".
 	Fields []string
+	// Identifiers lists the Fields that each identify a client without the others: the only field,
+	// or the alternatives of FirstOf. The parts of All don't, and neither does the route.
+	Identifiers []string
 	// Key computes the key that a request with the given field values would have.
 	Key func(Values) (string, error)
+}
+
+// SingleField returns the Source of a key function whose only input identifies a client. key
+// computes the key from that input.
+func SingleField(name string, key func(value string) (string, error)) Source {
+	return Source{
+		Text: name, Fields: []string{name}, Identifiers: []string{name},
+		Key: func(v Values) (string, error) { return key(v[name]) },
+	}
 }
 
 // FuncPrefix marks a field in Source.Fields as the result of a user-defined key function. The
