@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthgrpc "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
@@ -21,6 +23,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -31,32 +34,41 @@ import (
 const retryPolicy = `{"methodConfig": [{"name": [{}], "retryPolicy": {"maxAttempts": 5, "initialBackoff": "1s",
 	"maxBackoff": "5s", "backoffMultiplier": 2, "retryableStatusCodes": ["RESOURCE_EXHAUSTED"]}}]}`
 
+// retrySetup describes a server and its client.
+type retrySetup struct {
+	limits  string
+	earlier grpc.UnaryServerInterceptor         // runs before the limit, except under httpmw; may be nil
+	client  func(*cluster.Node) grpc.DialOption // default: retryPolicy
+}
+
+func (s retrySetup) rule() *bucket.Rule { return bucket.MustRule("api", s.limits) }
+
 // limitedServer serves gRPC under a rule, until the test ends.
-type limitedServer func(*testing.T, net.Listener, *cluster.Node, *bucket.Rule)
+type limitedServer func(*testing.T, net.Listener, *cluster.Node, retrySetup)
 
 var limitedServers = map[string]limitedServer{"control": serveControl, "grpcmw": serveWithGRPCMW, "httpmw": serveWithHTTPMW}
 
-func serveControl(t *testing.T, l net.Listener, node *cluster.Node, rule *bucket.Rule) {
-	serveWithInterceptor(t, l, func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		if d, err := node.Take(ctx, rule, "ann", 1); err != nil || !d.Allowed {
+func serveControl(t *testing.T, l net.Listener, node *cluster.Node, s retrySetup) {
+	serveWithInterceptor(t, l, s, func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		if d, err := node.Take(ctx, s.rule(), "ann", 1); err != nil || !d.Allowed {
 			return nil, status.Error(codes.ResourceExhausted, "denied")
 		}
 		return handler(ctx, request)
 	})
 }
 
-func serveWithGRPCMW(t *testing.T, l net.Listener, node *cluster.Node, rule *bucket.Rule) {
-	serveWithInterceptor(t, l, grpcmw.New(node, grpcmw.Const("ann")).With(rule).Unary())
+func serveWithGRPCMW(t *testing.T, l net.Listener, node *cluster.Node, s retrySetup) {
+	serveWithInterceptor(t, l, s, grpcmw.New(node, grpcmw.Const("ann")).With(s.rule()).Unary())
 }
 
-func serveWithInterceptor(t *testing.T, l net.Listener, interceptor grpc.UnaryServerInterceptor) {
-	server := newHealthServer(grpc.UnaryInterceptor(interceptor))
+func serveWithInterceptor(t *testing.T, l net.Listener, s retrySetup, limit grpc.UnaryServerInterceptor) {
+	server := newHealthServer(grpc.UnaryInterceptor(s.earlier), grpc.ChainUnaryInterceptor(limit))
 	go server.Serve(l)
 	t.Cleanup(server.Stop)
 }
 
-func serveWithHTTPMW(t *testing.T, l net.Listener, node *cluster.Node, rule *bucket.Rule) {
-	server := &http.Server{Handler: httpmw.New(node, httpmw.Const("ann")).With(rule).Wrap(newHealthServer()), Protocols: new(http.Protocols)}
+func serveWithHTTPMW(t *testing.T, l net.Listener, node *cluster.Node, s retrySetup) {
+	server := &http.Server{Handler: httpmw.New(node, httpmw.Const("ann")).With(s.rule()).Wrap(newHealthServer()), Protocols: new(http.Protocols)}
 	server.Protocols.SetUnencryptedHTTP2(true)
 	go server.Serve(l)
 	t.Cleanup(func() { _ = server.Close() })
@@ -68,20 +80,23 @@ func newHealthServer(options ...grpc.ServerOption) *grpc.Server {
 	return server
 }
 
-// retryingClient has retryPolicy, and is connected to a limited server.
+// retryingClient is connected to a limited server.
 type retryingClient struct {
 	*testing.T
 	health healthgrpc.HealthClient
 }
 
 // withRetryingClient runs a test against one of the limitedServers.
-func withRetryingClient(t *testing.T, server, limits string, test func(retryingClient)) {
+func withRetryingClient(t *testing.T, server string, s retrySetup, test func(retryingClient)) {
 	t.Run(server, func(t *testing.T) {
 		sim.Run(t, func(c *sim.Cluster) {
-			listener := bufconn.Listen(1 << 20)
-			limitedServers[server](c.T, listener, c.StartAlone().Node, bucket.MustRule("api", limits))
-			conn, err := grpc.NewClient("passthrough:///memory",
-				grpc.WithDefaultServiceConfig(retryPolicy),
+			listener, node := bufconn.Listen(1<<20), c.StartAlone().Node
+			limitedServers[server](c.T, listener, node, s)
+			behavior := grpc.WithDefaultServiceConfig(retryPolicy)
+			if s.client != nil {
+				behavior = s.client(node)
+			}
+			conn, err := grpc.NewClient("passthrough:///memory", behavior,
 				grpc.WithTransportCredentials(insecure.NewCredentials()),
 				grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
 			if err != nil {
@@ -106,13 +121,13 @@ func (c retryingClient) call(timeout time.Duration) (codes.Code, time.Duration) 
 }
 
 // callInParallel lets some workers share the calls, and returns how many have failed.
-func (c retryingClient) callInParallel(workers int, calls int64) int64 {
+func (c retryingClient) callInParallel(workers int, calls int64, timeout time.Duration) int64 {
 	var started, failed atomic.Int64
 	var running sync.WaitGroup
 	for range workers {
 		running.Go(func() {
 			for started.Add(1) <= calls {
-				if code, _ := c.call(0); code != codes.OK {
+				if code, _ := c.call(timeout); code != codes.OK {
 					failed.Add(1)
 				}
 			}
@@ -139,8 +154,8 @@ func TestParallelCallsPassWithRetries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for server := range limitedServers {
-				withRetryingClient(t, server, tt.limits, func(c retryingClient) {
-					if failed := c.callInParallel(tt.workers, tt.calls); failed > 0 {
+				withRetryingClient(t, server, retrySetup{limits: tt.limits}, func(c retryingClient) {
+					if failed := c.callInParallel(tt.workers, tt.calls, 0); failed > 0 {
 						c.Errorf("%d of %d calls have failed, want 0", failed, tt.calls)
 					}
 					time.Sleep(time.Second)
@@ -178,12 +193,78 @@ func TestCallWaitsForAMinuteAtMost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, server := range tt.servers {
-				withRetryingClient(t, server, tt.limits, func(c retryingClient) {
-					c.callInParallel(1, bucket.MustRule("api", tt.limits).Capacity())
+				withRetryingClient(t, server, retrySetup{limits: tt.limits}, func(c retryingClient) {
+					c.callInParallel(1, bucket.MustRule("api", tt.limits).Capacity(), 0)
 					if code, took := c.call(tt.timeout); code != tt.code || took != tt.took {
 						c.Errorf("call() = %v after %v, want %v after %v", code, took, tt.code, tt.took)
 					}
 				})
+			}
+		})
+	}
+}
+
+// The server limits each attempt to 3 s. That is no reason to forbid a retry after 6 s.
+func TestServersTimeoutForbidsNoRetry(t *testing.T) {
+	// With this backoff, even the control retries for more than the 12 s that the calls need.
+	patient := strings.NewReplacer(`"1s"`, `"2s"`, `"5s"`, `"10s"`).Replace(retryPolicy)
+	setup := retrySetup{
+		limits: "10/minute",
+		client: func(*cluster.Node) grpc.DialOption { return grpc.WithDefaultServiceConfig(patient) },
+		earlier: func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+			defer cancel()
+			return handler(ctx, request)
+		},
+	}
+	for _, server := range []string{"control", "grpcmw"} {
+		withRetryingClient(t, server, setup, func(c retryingClient) {
+			if failed := c.callInParallel(12, 12, 30*time.Second); failed > 0 {
+				c.Errorf("%d of 12 calls have failed, want 0", failed)
+			}
+		})
+	}
+	withRetryingClient(t, "grpcmw", setup, func(c retryingClient) {
+		c.callInParallel(1, 10, 0)
+		if code, took := c.call(5 * time.Second); code != codes.ResourceExhausted || took > 0 {
+			c.Errorf("with a deadline before the next token, call() = %v after %v, want ResourceExhausted at once", code, took)
+		}
+	})
+}
+
+// A client that has received a header retries nothing, as docs/grpc.md says.
+func TestEarlierHeaderEndsTheRetries(t *testing.T) {
+	setHeader := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		_ = grpc.SetHeader(ctx, metadata.Pairs("request-id", "7"))
+		return handler(ctx, request)
+	}
+	for _, server := range []string{"control", "grpcmw"} {
+		withRetryingClient(t, server, retrySetup{limits: "1/second", earlier: setHeader}, func(c retryingClient) {
+			c.call(0)
+			if code, took := c.call(0); code != codes.ResourceExhausted || took > 0 {
+				c.Errorf("call() = %v after %v, want ResourceExhausted at once", code, took)
+			}
+		})
+	}
+}
+
+// Shoal is at both ends, and the client's rule is far above the provider's quota. The client pauses for
+// a minute after each refusal, whichever middleware has sent it.
+func TestInterceptorPausesUntilTheProvidersQuotaReturns(t *testing.T) {
+	setup := retrySetup{limits: "500/hour fixed", client: func(node *cluster.Node) grpc.DialOption {
+		limit := &outgoing.Interceptor{Limiter: node, Rule: bucket.MustRule("provider", "1/second burst 1"), Pause: outgoing.RetryInfo, MaxWait: time.Hour}
+		return grpc.WithUnaryInterceptor(limit.Unary())
+	}}
+	for _, server := range []string{"grpcmw", "httpmw"} {
+		withRetryingClient(t, server, setup, func(c retryingClient) {
+			results := map[codes.Code]int{}
+			for began := time.Now(); time.Since(began) < 65*time.Minute; {
+				code, _ := c.call(0)
+				results[code]++
+			}
+			c.Log(results)
+			if results[codes.OK] < 790 || results[codes.ResourceExhausted] > 52 {
+				c.Errorf("the calls end with %v, want 500 and 5 minutes' worth to pass, and one refusal for each of 52 minutes", results)
 			}
 		})
 	}
