@@ -5,6 +5,6 @@
 //	GOWORK=off go test ./...
 //
 // That command needs only Go. The build tag "programs" adds the tests that need Chromium, curl,
-// databases or Prometheus, and "root" those that start Docker or Kubernetes. A test that can't run
-// fails. .ci/run installs the programs and sets the tags.
+// proxies, databases or Prometheus, and "root" those that start Docker or Kubernetes. A test that
+// can't run fails. .ci/run installs the programs and sets the tags.
 package integration

@@ -31,12 +31,7 @@ var proxies = []proxy{{"Caddy", caddy}, {"Traefik", traefik}}
 // startNginx starts nginx with the content of its block http, and returns its URL.
 func startNginx(t *testing.T, servers string, replacements ...string) (url string) {
 	return startProxy(t, replacements, func(dir string, replace func(string) string) []string {
-		// Only root can choose a user, and nginx then insists on one that exists.
-		config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\nclient_max_body_size 10m;\n"
-		for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-			config += kind + "_temp_path " + dir + ";\n"
-		}
-		return []string{"nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config+replace(servers)+"}\n")}
+		return program.NginxCommand(t, dir, replace(servers))
 	})
 }
 
