@@ -17,7 +17,7 @@ import (
 //
 //	Retry-After-Ms: 250                  OpenAI, Azure
 //	Retry-After: 2                       also "2.0" (Shopify) or a date (RFC 9110); from GitHub with
-//	                                     any status, because its GraphQL API refuses with 200
+//	                                     any status
 //	RateLimit: "name";r=0;t=2            draft-ietf-httpapi-ratelimit-headers-11
 //	RateLimit: remaining=0, reset=2      version 07 of that draft
 //	X-RateLimit-Remaining: 0             with X-RateLimit-Reset in seconds or as a Unix time (GitHub);
@@ -30,6 +30,7 @@ import (
 //
 // A time of 0 or in the past counts as a second. A success with no tokens remaining asks for no
 // pause: its reset often tells when all tokens are back, and the next one comes much earlier.
+// GitHub's GraphQL API can refuse with status 200 and no Retry-After, which needs your own Pause.
 //
 // Only GitHub's refusals have their reason in the body. RetryAfter reads the start of such a body,
 // and replaces r.Body so that the caller still gets all of it. Like any read of a body, that waits

@@ -26,7 +26,9 @@ func TestEnvoyConfigOfTheReadme(t *testing.T) {
 			Name           string
 			LoadAssignment any `yaml:"load_assignment"`
 		}
-		Filters []struct {
+		UseRemoteAddress bool `yaml:"use_remote_address"`
+		TrustedHops      int  `yaml:"xff_num_trusted_hops"`
+		Filters          []struct {
 			Config map[string]any `yaml:"typed_config"`
 		} `yaml:"http_filters"`
 	}
@@ -37,6 +39,9 @@ func TestEnvoyConfigOfTheReadme(t *testing.T) {
 	}
 	if len(config.Clusters) == 0 || len(config.Filters) == 0 {
 		t.Fatal("the README lacks clusters or http_filters")
+	}
+	if !config.UseRemoteAddress || config.TrustedHops > 0 {
+		t.Error("Envoy would take remote_address from the client's X-Forwarded-For")
 	}
 
 	parseAsEnvoy(t, config.Clusters[0].LoadAssignment, new(endpoint.ClusterLoadAssignment))

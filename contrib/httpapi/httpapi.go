@@ -68,7 +68,7 @@ type Options struct {
 	// Default: none.
 	Hosts []string
 	// Hops is the number of your own proxies that append to X-Forwarded-For, as in
-	// httpmw.TrustHops: 2 if a load balancer is in front of the proxy. At most 16. Default: 1.
+	// httpmw.TrustHops: 2 if an HTTP load balancer is in front of the proxy. At most 16. Default: 1.
 	Hops int
 	// Client returns the key for /auth/{rule}, in place of Hops. Default: the client's address in
 	// X-Forwarded-For, which the proxy must set.
