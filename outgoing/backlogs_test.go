@@ -140,8 +140,8 @@ func fewWorkersCases() []backlogCase {
 
 		// A call holds its slot while it waits. With more workers than slots, handlers would wait behind them.
 		{name: "few workers with slots", limits: "10/second burst 1", slots: 4, workers: 4, jobs: 400, calls: 3, callLength: second, within: timeFor(1200, 4, 0.98)},
-		{name: "handlers share the slots", limits: "10/second burst 1; low priority 20%", slots: 10, workers: 10, jobs: 1000, calls: 3, callLength: 150 * time.Millisecond, story: handlersTake(1), within: timeFor(3000, 10-1, 0.8)},
-		{name: "handlers share more slots", limits: "30/second burst 1; low priority 20%", slots: 24, workers: 24, jobs: 2000, calls: 2, callLength: 400 * time.Millisecond, story: handlersTake(2), within: timeFor(4000, 30-2, 0.8)},
+		{name: "handlers share the slots", limits: "10/second burst 1; low priority 20%", slots: 10, workers: 10 - 1, jobs: 1000, calls: 3, callLength: 150 * time.Millisecond, story: handlersTake(1), within: timeFor(3000, 10-1, 0.8)},
+		{name: "handlers share more slots", limits: "30/second burst 1; low priority 20%", slots: 24, workers: 24 - 1, jobs: 2000, calls: 2, callLength: 400 * time.Millisecond, story: handlersTake(2), within: timeFor(4000, 30-2, 0.8)},
 	}
 	for i := range cases {
 		cases[i].recipe, cases[i].timeout = requeueing, noTimeout

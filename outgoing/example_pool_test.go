@@ -29,7 +29,7 @@ type poolJob struct {
 // pool is a plain pool of workers for the jobs of many accounts.
 type pool struct {
 	workers   int
-	transport *outgoing.Transport // its key is the account; if jobs call two providers, that of the scarcer one
+	transport *outgoing.Transport // its key is the account; of two providers, use whichever allows fewer jobs
 	do        func(ctx context.Context, account string) error
 }
 

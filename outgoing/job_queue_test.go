@@ -302,7 +302,11 @@ func admitting(q *jobQueue, node *cluster.Node) worker {
 
 // admittingWithSlot is the same for a transport with Concurrent: a job holds a slot of a second rule.
 func admittingWithSlot(q *jobQueue, node *cluster.Node) worker {
-	transport, jobSlots := q.transport(node), slotsRule("provider jobs", float64(q.concurrent.Capacity()))
+	return admittingAtMost(q.concurrent.Capacity(), q, node)
+}
+
+func admittingAtMost(jobs int64, q *jobQueue, node *cluster.Node) worker {
+	transport, jobSlots := q.transport(node), slotsRule("provider jobs", float64(jobs))
 	return admittingTo(transport, func(ctx context.Context, j *job) error {
 		slotCtx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()

@@ -158,6 +158,35 @@ func TestBatchOutlastsADailyLimit(t *testing.T) {
 	})
 }
 
+// Jobs of 25 calls start again after a WaitError. Those that run at once cost at most a tenth of the
+// daily quota, or it would end every day when all are halfway.
+func TestBatchUnderASmallQuota(t *testing.T) {
+	const jobs, calls = 24, 25
+	for name, tt := range map[string]struct {
+		tokens, requests string
+		quota, jobCost   int
+	}{
+		"requests":      {"90000/minute", "15/minute burst 5; 250/day calendar", 250, calls},
+		"more requests": {"90000/minute", "15/minute burst 5; 750/day calendar", 750, calls},
+		"tokens":        {"90000/minute; 125000/day calendar", "15/minute burst 5", 125_000, calls * 500},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Long(t)
+			withQueue(t, tt.tokens, func(q *jobQueue, node *cluster.Node) {
+				users := modelTransport(node, "large")
+				users.Rule, users.Requests, users.Base = q.rule, bucket.MustRule("requests", tt.requests), q.transport(node).Base
+				batch := batchTransport(users, 0)
+				batch.Rule, batch.Requests = users.Rule.LowPriority(20), users.Requests.LowPriority(20)
+				q.timeout, q.callLength = 0, 5*time.Second
+				q.add(jobs, job{host: busyHost, calls: calls})
+				q.start(min(batchWorkers(batch), tt.quota/10/tt.jobCost), requeueingWith(batch))
+				time.Sleep(3*bucket.Day - 2*time.Hour)
+				q.wantDone(busyHost, jobs, jobs)
+			})
+		})
+	}
+}
+
 // Jobs do work of their own between their calls. The batch has enough workers to reach the limit anyway.
 func TestBatchWithWorkOfItsOwn(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {

@@ -156,6 +156,42 @@ func TestHandlersPassABacklog(t *testing.T) {
 	}
 }
 
+// The jobs use up their part of a quota. In the last hour of the day, their calls wait for midnight and
+// hold their slots meanwhile. Handlers are served only if the jobs leave them a slot.
+func TestJobsLeaveHandlersASlot(t *testing.T) {
+	const limits = "5/second burst 1; 1000/day calendar"
+	for name, start := range map[string]func(q *jobQueue, node *cluster.Node, jobs int){
+		"Workers":    func(q *jobQueue, node *cluster.Node, jobs int) { q.start(jobs, requeueing(q, node)) },
+		"Job queues": func(q *jobQueue, node *cluster.Node, jobs int) { q.start(100, admittingAtMost(int64(jobs), q, node)) },
+	} {
+		for _, slots := range []int{2, 5, 20} {
+			t.Run(fmt.Sprint(name, "/", slots), func(t *testing.T) {
+				withQueue(t, limits+"; low priority 20%", func(q *jobQueue, node *cluster.Node) {
+					q.timeout, q.concurrent = 0, slotsRule("provider calls", float64(slots))
+					time.Sleep(22*time.Hour + 59*time.Minute)
+					q.add(100, job{host: busyHost, calls: 30})
+					start(q, node, slots-1)
+					handlers := &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", limits), Concurrent: q.concurrent}
+					call, failed := post(handlers, 10*time.Second, 0, working(usualCall)), 0
+					for range 60 {
+						next := time.After(time.Minute)
+						if call(q.Context()) != nil {
+							failed++
+						}
+						<-next
+					}
+					if failed > 0 {
+						q.Errorf("%d of 60 handlers fail, want 0", failed)
+					}
+					if sent := q.stats(busyHost).sentCalls; sent < 790 {
+						q.Errorf("the jobs have sent %d calls, want almost all 800 that they may", sent)
+					}
+				})
+			})
+		}
+	}
+}
+
 // Three syncs need minutes, and have one each time. They resume and requeue themselves, so they use no
 // attempt.
 func TestLongJobResumes(t *testing.T) {
@@ -311,9 +347,9 @@ func TestPlainPoolOutlastsAnUnseenQuota(t *testing.T) {
 	}
 }
 
-// Jobs call one provider once, and another three times, under a quota. They ask for the scarcer one, or
-// all would start at midnight, and be halfway when the quota ends.
-func TestJobsAskForTheScarcerProvider(t *testing.T) {
+// Jobs call one provider once, and another three times, under a quota. They ask for the one that allows
+// fewer jobs, or all would start at midnight, and be halfway when the quota ends.
+func TestJobsAskForTheProviderThatAllowsFewer(t *testing.T) {
 	sim.Long(t)
 	withQueue(t, "8/second burst 1", func(q *jobQueue, node *cluster.Node) {
 		const jobs = 800

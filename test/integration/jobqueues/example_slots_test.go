@@ -23,6 +23,7 @@ func newSlotWorker(node bucket.Limiter) *SlotWorker {
 	transport := newTransport(node)
 	transport.Concurrent = bucket.MustRule("provider calls", "10 concurrent")
 	// Jobs need a rule with another name. Otherwise they would hold the slots that their calls wait for.
+	// If handlers share the provider's slots, give jobs one less.
 	jobSlots := bucket.MustRule("provider jobs", "10 concurrent")
 	return &SlotWorker{syncer: syncer{node, transport}, jobSlots: jobSlots}
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
@@ -94,6 +95,8 @@ func checkSharedLimit(t *testing.T, dir, commands string) {
 		probe = probe.Next()
 		return sendInTurn(probe, ports[:2])
 	})
+	// A sixth request would pass if an aligned window ended meanwhile.
+	program.AwaitTrue(t, "the next minute", func() bool { return time.Now().Second() < 50 })
 	if err := sendInTurn(netip.MustParseAddr("127.0.0.1"), ports[:2]); err != nil {
 		t.Error(err)
 	}
