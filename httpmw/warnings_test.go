@@ -28,7 +28,7 @@ func TestSettingsWithoutEffect(t *testing.T) {
 		"a header that comes":         {opts: opts{httpmw.TrustHeader("X-Real-IP")}},
 		"a header that never comes":   {opts: opts{httpmw.TrustHeader("CF-Connecting-IP")}, want: noHeader},
 		"a header without an address": {opts: opts{httpmw.TrustHeader("X-User")}, want: noHeader},
-		"hops without a header":       {opts: opts{httpmw.TrustHops(1)}, want: noHeader},
+		"hops without a header":       {opts: opts{httpmw.TrustHops(1)}, want: "fewer proxies"},
 		"a proxy without a header":    {opts: opts{httpmw.ClientIP(netip.MustParsePrefix("192.0.2.0/24"))}, want: noHeader},
 
 		"a name":                     {nil, "acme", ""},

@@ -27,7 +27,7 @@ const (
 	direct    chainKind = iota // the peer isn't a proxy
 	proxied                    // trusted proxies have named the client, as far as they can be read
 	unnamed                    // the peer is trusted, but the header has no address from it
-	tooShort                   // the header has addresses, but fewer than TrustedHops
+	tooShort                   // a client on the internet has passed fewer proxies than TrustedHops
 	untrusted                  // the header goes on beyond Client, which isn't trusted
 )
 
@@ -80,7 +80,8 @@ func (f *Finder) readList(peer netip.Addr, lines []string) (client netip.Addr, k
 			client, kind = next, proxied
 		}
 	}
-	if 0 < hop && hop < f.cfg.TrustedHops {
+	// A health check or a neighbor may skip proxies too, but usually has an internal address.
+	if hop < f.cfg.TrustedHops && isPublic(client) {
 		return client, tooShort
 	}
 	return client, kind

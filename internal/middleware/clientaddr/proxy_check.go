@@ -18,7 +18,7 @@ const (
 	tooManyHopsWarning = "a request from the internet has passed fewer proxies than TrustHops or -hops counts, so its sender can choose its address; " +
 		"count exactly the proxies that append to the header, and let no client bypass one; " +
 		"if some clients must, pass the networks of these proxies to ClientIP instead"
-	missingHeaderWarning = "no request has had an address in the trusted header yet, so all clients of the proxy share one bucket; " +
+	missingHeaderWarning = "no request has had an address in the trusted header yet, so clients share the proxy's bucket, or choose their address; " +
 		"check the header's name, and that the proxy sets it"
 )
 
@@ -49,8 +49,7 @@ func (c *ProxyCheck) Warning(chain Chain) (warning string, proxy netip.Addr) {
 			return untrustedProxyWarning, chain.Client
 		}
 	case tooShort:
-		// A health check or a neighbor may enter at an inner proxy, but usually has an internal address.
-		if isPublic(chain.Client) && setOnce(&c.hasWarnedOfHops) {
+		if setOnce(&c.hasWarnedOfHops) {
 			return tooManyHopsWarning, chain.peer
 		}
 	}

@@ -48,6 +48,8 @@ func TestWarnings(t *testing.T) {
 	}{
 		"too many hops":          {twoHops, []arrival{via("203.0.113.7")}, lines(tooMany)},
 		"far too many hops":      {Config{TrustedHops: 5}, []arrival{via("2001:db8::7", "10.0.0.9")}, lines(tooMany)},
+		"no proxy at all":        {oneHop, []arrival{{"203.0.113.7", nil}}, lines(about(tooManyHopsWarning, "203.0.113.7"))},
+		"past the only proxy":    {oneHop, []arrival{via("203.0.113.7"), {"203.0.113.8", nil}}, lines(about(tooManyHopsWarning, "203.0.113.8"))},
 		"too few hops":           {oneHop, []arrival{via("203.0.113.7, 10.0.0.9")}, lines(about(untrustedProxyWarning, "10.0.0.9"))},
 		"too few hops, by lines": {oneHop, []arrival{via("203.0.113.7", "fd00::9")}, lines(about(untrustedProxyWarning, "fd00::9"))},
 		"too few networks":       {network, []arrival{via("203.0.113.7, 172.16.0.9")}, lines(about(untrustedProxyWarning, "172.16.0.9"))},
@@ -58,7 +60,7 @@ func TestWarnings(t *testing.T) {
 
 		"a neighbor at the inner proxy": {twoHops, []arrival{via("10.0.0.5")}, nil},
 		"an internal client":            {network, []arrival{via("172.16.0.9")}, nil},
-		"a public probe":                {twoHops, []arrival{via("203.0.113.7, 10.0.0.9"), {"35.191.0.1", nil}}, nil},
+		"a later probe":                 {twoHops, []arrival{via("203.0.113.7, 10.0.0.9"), probe}, nil},
 		"a stranger's forgery":          {network, []arrival{{"203.0.113.7", lines("10.0.0.5")}}, nil},
 		"very many trusted proxies":     {network, []arrival{via(strings.Repeat("10.0.0.5,", 2*maxHops) + "10.0.0.5")}, nil},
 
