@@ -230,6 +230,26 @@ func TestJoinersWaitForASlowCluster(t *testing.T) {
 	}
 }
 
+// A frozen seed accepts the joiner's connection, and never answers. The others are too young to
+// vouch for the cluster, but they name that seed as a member.
+func TestJoinerDoesNotWaitForASeedThatIsAMember(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		old := s.Others()
+		for _, r := range old {
+			s.Seeds = append(s.Seeds, r.Address())
+		}
+		old[0].Pause()
+		joiner := s.Start(1)[0]
+		time.Sleep(100 * time.Millisecond)
+		s.Crash(old[0])
+		ctx, cancel := context.WithTimeout(s.Context(), 6*time.Second)
+		defer cancel()
+		if err := joiner.WaitReady(ctx); err != nil {
+			s.Errorf("WaitReady() = %v, want nil; log:\n%s", err, joiner.Log)
+		}
+	})
+}
+
 // The first lookup of the seeds fails, and a new worker finds the joiner before the distant cluster
 // does.
 func TestJoinerWithoutSeedsWaitsForItsCluster(t *testing.T) {
