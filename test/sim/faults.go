@@ -54,6 +54,18 @@ func (r *round) hasFault(matches func(*fault) bool) bool {
 	return slices.ContainsFunc(r.faults, matches)
 }
 
+// timeOfDelays returns for how long some host was slow.
+func (r *round) timeOfDelays() (sum time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, f := range r.faults {
+		if f.situation == promise.SilentOwner && f.By > 0 {
+			sum += f.lasted.length()
+		}
+	}
+	return sum
+}
+
 // hits reports whether the fault hits the replica with the name. An event without Nodes hits all.
 func (f *fault) hits(name string) bool {
 	return f.Nodes == nil || slices.ContainsFunc(f.Nodes, func(n int) bool { return nameOf(n) == name })
