@@ -22,6 +22,9 @@
 //	to give a charge back                        Refund, with its receipt
 //	to charge a cost that is known afterwards    Take an estimate, then Settle its receipt
 //	to charge or give back without a receipt     Adjust
+//	to limit the calls that run at once          Acquire, or AcquireWait to wait for a slot
+//	to hold a slot beyond this process           AcquireLease, then RenewLease and ReleaseLease
+//	to wait for a turn                           Wait
 //	to pace the jobs of a queue                  AdmitJob, then Wait for each call
 //
 // # Failures
