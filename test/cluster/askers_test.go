@@ -95,6 +95,22 @@ func TestSeedsAreAskers(t *testing.T) {
 	})
 }
 
+// An asker names only the holders that answer it. A new asker that joins it must know the others too
+// before it is ready.
+func TestSeedNamesOnlySomeHolders(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		seed := s.Start(1, asksOnly)[0]
+		s.Settle()
+		s.Net.Cut(seed.Host, s.Replicas[0].Host)
+		time.Sleep(5 * time.Second)
+		s.Seeds = seedsOf(seed)
+		asker := s.Start(1, asksOnly)[0]
+		if err := asker.WaitReady(s.Context()); err != nil || len(asker.Status().Members) != 4 {
+			s.Errorf("ready with the members %+v: %v; want 3 holders and itself", asker.Status().Members, err)
+		}
+	})
+}
+
 // The other holders vouch for the one that an asker can't reach, and relay its requests.
 func TestAskerIsCutOffFromOneHolder(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {

@@ -165,8 +165,13 @@ func (m *Membership) answerHeartbeat(roster *Roster, asker replica.Incarnation, 
 // receiveAnswer handles a holder's answer to a heartbeat.
 func (m *Membership) receiveAnswer(roster *Roster, holder replica.Incarnation, h *pb.Heartbeat) {
 	view := hashesOf(h.View)
-	m.contacts.recordAnswer(holder, int(h.Replicas), int(h.Size))
+	isFirst := m.contacts.recordAnswer(holder, int(h.Replicas), int(h.Size))
 	m.recordView(roster, holder, view)
+	if isFirst && !roster.agreesWith(view) {
+		// We may have joined an asker that knew only some holders. Our greeting had no view, so this
+		// holder hasn't named the rest. By the next heartbeat we would be ready without them.
+		m.send(holder, m.heartbeat(roster))
+	}
 	if view.holders == roster.holdersHash {
 		// The holder vouches for the others. If only our link to C is cut, C must stay in our view,
 		// so that we ask C's standbys for C's keys.
