@@ -212,3 +212,21 @@ func TestAskersOutliveAllHolders(t *testing.T) {
 		})
 	}
 }
+
+// An asker that has only just started names no holder. A new holder that joins it must ask again,
+// instead of taking all partitions.
+func TestSeedIsAYoungAsker(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		time.Sleep(5 * time.Second)
+		s.Seeds = seedsOf(s.Start(1, asksOnly)...)
+		time.Sleep(20 * time.Millisecond)
+		holder := s.Start(1)[0]
+		if err := holder.WaitReady(s.Context()); err != nil || len(holder.Status().Members) != 4 {
+			s.Errorf("ready with %d members and %d partitions: %v; want 4 members", len(holder.Status().Members), holder.Status().Ownership.Owned, err)
+		}
+		s.Settle()
+		if merged := holder.Status().Ownership.Merged; merged > 0 {
+			s.Errorf("%d partitions were merged, so the holder has counted alone", merged)
+		}
+	})
+}
