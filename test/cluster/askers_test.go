@@ -1,8 +1,10 @@
 package cluster_test
 
 import (
+	"context"
 	"regexp"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -227,6 +229,28 @@ func TestSeedIsAYoungAsker(t *testing.T) {
 		s.Settle()
 		if merged := holder.Status().Ownership.Merged; merged > 0 {
 			s.Errorf("%d partitions were merged, so the holder has counted alone", merged)
+		}
+	})
+}
+
+// While no holder runs, discovery finds no address, and so no join fails. The askers must keep
+// searching often all the same.
+func TestAskersFindAHolderAfterALongOutage(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		var seeds atomic.Value
+		seeds.Store(seedsOf(s.Replicas...))
+		discovers := func(c *cluster.Config) {
+			c.Seeds = nil
+			c.Discover = func(context.Context) ([]string, error) { return seeds.Load().([]string), nil }
+		}
+		s.Start(4, asksOnly, discovers)
+		s.Settle()
+		seeds.Store([]string{})
+		s.Leave(s.Replicas[0])
+		time.Sleep(105 * time.Second)
+		seeds.Store(seedsOf(s.Start(1, discovers)...))
+		if took := s.SettleWithin(time.Minute, s.Replicas...); took > 10*time.Second {
+			s.Errorf("settled after %v, want at most 10 s", took)
 		}
 	})
 }
