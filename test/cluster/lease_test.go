@@ -201,3 +201,28 @@ func TestInvalidLeaseCalls(t *testing.T) {
 		}
 	})
 }
+
+// A replica that has missed releases for longer than a few seconds doesn't bring their leases back.
+func TestReleasedLeasesStayFreeAfterACut(t *testing.T) {
+	for name, cut := range map[string]func(*sim.Cluster){
+		"replica": func(s *sim.Cluster) { s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:])) },
+		"link":    func(s *sim.Cluster) { s.Net.Cut(s.Replicas[0].Host, s.Replicas[2].Host) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				h := holdLeases(s, 30, time.Hour)
+				time.Sleep(time.Second)
+				cut(s)
+				time.Sleep(8 * time.Second)
+				h.release(s.Replicas[1])
+				time.Sleep(15 * time.Second)
+				s.Net.HealAll()
+				s.SettleWithin(2*time.Minute, s.Replicas...)
+				time.Sleep(10 * time.Second)
+				h.expectTaken(s.Replicas[1], 0, "after the cut")
+				s.Deploy()
+				h.expectTaken(s.Any(), 0, "after a deploy")
+			})
+		})
+	}
+}

@@ -24,8 +24,8 @@ const (
 	// strayTTL is how long a replica keeps leases that don't belong on it. It no longer hears of their
 	// ends, and would bring them back with its consent to a later claim.
 	strayTTL = 3 * time.Second
-	// endedTTL is how long an ended lease is remembered, so that neither a late renewal nor a stray
-	// copy brings it back.
+	// endedTTL is the least time for which an ended lease is remembered, so that neither a late renewal
+	// nor a stray copy brings it back.
 	endedTTL = 10 * time.Second
 	// copyInterval is the least time between two batches for a standby. A change after a quiet time
 	// leaves at once.
@@ -90,7 +90,7 @@ func (t *Table) mergeCopies(copies []lease, now clock.Instant) {
 func (t *Table) mergeLease(l lease, maxRunning int, now clock.Instant) (fits bool) {
 	set := &t.leases.leaseSet
 	if l.Ended {
-		l.Expire = now.Add(endedTTL)
+		l.Expire = t.forgetEndAt(l, now)
 	}
 	switch stored := set.find(l.leaseID); {
 	case stored != nil && !l.supersedes(stored.lease):
@@ -111,6 +111,16 @@ func (t *Table) mergeLease(l lease, maxRunning int, now clock.Instant) (fits boo
 		t.leases.wake.Send()
 	}
 	return true
+}
+
+// forgetEndAt returns until when the end of a lease is remembered. A replica that is cut off misses the
+// end, and can bring the lease back until it would have lapsed. Half of the room is kept for recent
+// ends, which those of long leases would otherwise crowd out. t.mu is held.
+func (t *Table) forgetEndAt(l lease, now clock.Instant) clock.Instant {
+	if t.leases.ended >= t.MaxLeases/2 {
+		return now.Add(endedTTL)
+	}
+	return max(l.Expire, now.Add(endedTTL))
 }
 
 // leasesOf returns the leases of a partition. t.mu is held.
