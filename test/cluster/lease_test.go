@@ -157,7 +157,9 @@ func TestLeasesInASplit(t *testing.T) {
 				s.Net.HealAll()
 				s.SettleWithin(2*time.Minute, s.Replicas...)
 				time.Sleep(time.Until(renewed.Add(ttl - 2*time.Second)))
-				if !isReleased {
+				if isReleased {
+					h.expectTaken(right[1], 0, "after the split and the releases")
+				} else {
 					h.expectTaken(right[1], 40, "after the split, just before the TTL")
 				}
 				time.Sleep(time.Until(renewed.Add(ttl + 20*sim.Latency)))

@@ -250,6 +250,19 @@ func TestLeasesAreBounded(t *testing.T) {
 	}
 }
 
+// The ends of long leases leave room for a recent one, so a late renewal still has no effect.
+func TestEndsOfLongLeasesLeaveRoom(t *testing.T) {
+	simulate(t, 2, func(r *replicas) {
+		for number := range uint64(2 * maxLeases) {
+			r.must(r.tables[2].EndLease(r.Context(), key1, number, time.Hour))
+		}
+		time.Sleep(endedTTL + time.Second)
+		r.must(r.tables[2].EndLease(r.Context(), key1, plenty, time.Hour))
+		r.must(r.tables[2].RenewLease(r.Context(), key1, plenty, time.Hour))
+		r.expectTaken(0, "after a late renewal")
+	})
+}
+
 func TestUnconfirmedChangesAreBounded(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		r.silent.Store(replica.Incarnation(1), true)
