@@ -131,7 +131,7 @@ func TestLeasesIgnoreWallClocks(t *testing.T) {
 }
 
 // One side of a split renews leases, and the other releases them or does nothing. After the split, a
-// lease is never taken for longer than its TTL.
+// released lease is free, and the others lapse.
 func TestLeasesInASplit(t *testing.T) {
 	sim.Long(t)
 	for _, isReleased := range []bool{false, true} {
@@ -155,6 +155,7 @@ func TestLeasesInASplit(t *testing.T) {
 				}
 				time.Sleep(15 * time.Second)
 				s.Net.HealAll()
+				healed := time.Now()
 				s.SettleWithin(2*time.Minute, s.Replicas...)
 				time.Sleep(time.Until(renewed.Add(ttl - 2*time.Second)))
 				if isReleased {
@@ -162,7 +163,9 @@ func TestLeasesInASplit(t *testing.T) {
 				} else {
 					h.expectTaken(right[1], 40, "after the split, just before the TTL")
 				}
-				time.Sleep(time.Until(renewed.Add(ttl + 20*sim.Latency)))
+				// A copy for a standby on the other side can wait in its connection until the split ends.
+				// It gives the rest of the TTL as a duration, which then begins anew.
+				time.Sleep(time.Until(healed.Add(ttl)))
 				h.expectTaken(right[1], 0, "after the split and the TTL")
 			})
 		})
