@@ -196,10 +196,8 @@ func sending(via frontend, r request) comparedCall {
 				err = fmt.Errorf("%v", p)
 			}
 		}()
-		r.charges = slices.Clone(r.charges)
-		r.charges[0].isFree = cost == 0
 		served := 0
-		a, err := via(w, r, func() { served++ })
+		a, err := via(w, r.freeIf(cost == 0), func() { served++ })
 		return fmt.Sprintf("served %d, denied %t, retry after %q, shows a limit %t", served, a.isDenied, a.retryAfter, a.showsLimit), err
 	}
 }

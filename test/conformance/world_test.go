@@ -124,6 +124,12 @@ func (r request) under(plan string) request {
 	return r
 }
 
+func (r request) freeIf(isFree bool) request {
+	r.charges = slices.Clone(r.charges)
+	r.charges[0].isFree = isFree
+	return r
+}
+
 func (r request) costing(tokens int64) request           { r.cost = tokens; return r }
 func (r request) costingAfterwards(tokens int64) request { r.costAfterwards = tokens; return r }
 func (r request) taking(d time.Duration) request         { r.takes = d; return r }
