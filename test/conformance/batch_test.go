@@ -74,9 +74,9 @@ func TestSubrequestsOfABatchAreCharged(t *testing.T) {
 			"OnlyStatus, exempt": {onlyFailures: true, skip: isBatch},
 			"CostAfter, exempt":  {trueCost: 1, skip: isBatch},
 		} {
+			limit.rule = always(bucket.MustRule("api", "60/day calendar"))
 			t.Run(order+", "+name, func(t *testing.T) {
 				withEachMiddleware(t, func(w *world, wrap func(setup, func(context.Context)) service, log *sim.Log) {
-					limit.rule = always(bucket.MustRule("api", "60/day calendar"))
 					s := new(batchServer)
 					s.service = wrap(limit, func(ctx context.Context) {
 						s.admitted.Add(1)
