@@ -71,6 +71,26 @@ func TestAskerMissesAnAnnouncement(t *testing.T) {
 	})
 }
 
+// Two askers that have lost their holder keep joining each other. Neither may name the holder
+// meanwhile, or each would keep it alive for the other.
+func TestAskersKeepNoDeadHolderAlive(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		startAll(t, net, 1)
+		x, y := startAsker(t, net, "10.0.1.1", "x"), startAsker(t, net, "10.0.1.2", "y")
+		time.Sleep(time.Second)
+		net.Host("10.0.0.1").Crash()
+		for range 20 {
+			time.Sleep(time.Second)
+			if err := x.join(y.Self().Address); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if atX, atY := x.Roster().names(), y.Roster().names(); atX != "x" || atY != "y" {
+			t.Errorf("the askers list %q and %q, want only themselves", atX, atY)
+		}
+	})
+}
+
 // countingNetwork counts the connections that it opens.
 type countingNetwork struct {
 	*simnet.Host
