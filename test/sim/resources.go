@@ -22,6 +22,10 @@ const (
 	ownBytes, peerBytes           = 1650 << 10, 256 << 10 // besides the buckets; the latter are remembered answers
 )
 
+// counterBytes is the memory of the metrics for 128 rules, the most that get counters of their own.
+// Each round brings about 55 new rules.
+const counterBytes = 128 * 3 << 10
+
 // denialBytes is the memory of a full cache of denials. Only a flood has enough keys to fill it.
 const denialBytes = 1 << 20
 
@@ -48,7 +52,7 @@ func (r *round) checkResources() {
 		if n, bound := goroutines[label(p)], ownGoroutines+peerGoroutines*connected; n > bound {
 			r.violate(Growing, "%s has %d goroutines instead of at most %d", p.Name(), n, bound)
 		}
-		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+answerBytes+keyBytes; n > bound {
+		if n, bound := (sizer{}).reachable(reflect.ValueOf(p.Node)), ownBytes+counterBytes+answerBytes+keyBytes; n > bound {
 			r.violate(Growing, "%s keeps %d bytes instead of at most %d", p.Name(), n, bound)
 		}
 	}
