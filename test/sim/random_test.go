@@ -58,12 +58,26 @@ func TestRandomSchedules(t *testing.T) {
 type search struct {
 	mu    sync.Mutex
 	total sim.Result
+	// forgottenShares is the sum of each burst's forgotten share of the resting keys, in millionths. A
+	// burst with a small replica has ten times the usual keys, so a few of those would dominate a count.
+	forgottenShares int64
 }
+
+const million = 1_000_000
 
 func (s *search) add(r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total.Add(sim.Result{Violations: r.Violations[:min(1, len(r.Violations))], Costs: r.Costs})
+	cost := costOfFaults(r)
+	s.forgottenShares += million * cost.Bursts * cost.Forgotten / max(1, cost.Resting)
+}
+
+// costOfFaults returns the cost of the bursts that have a fault.
+func costOfFaults(r sim.Result) sim.Cost {
+	cost := r.Costs[sim.OneFault]
+	cost.Add(r.Costs[sim.OverlappingFaults])
+	return cost
 }
 
 func (s *search) hasFailed() bool {
@@ -78,8 +92,7 @@ func (s *search) checkBudget(t *testing.T) {
 	for tier, cost := range s.total.Costs {
 		t.Logf("%v: %+v", sim.Tier(tier), cost)
 	}
-	cost := s.total.Costs[sim.OneFault]
-	cost.Add(s.total.Costs[sim.OverlappingFaults])
+	cost := costOfFaults(s.total)
 	if cost.Bursts == 0 {
 		return
 	}
@@ -92,7 +105,7 @@ func (s *search) checkBudget(t *testing.T) {
 		{"tokens charged but not served", cost.Extra, cost.Served, 1},
 		{"calls admitted over the limit", cost.Over + cost.Slots, cost.Calls, 0.5},
 		{"calls denied early", cost.Early, cost.Calls, 0.5},
-		{"resting keys forgotten", cost.Forgotten, cost.Resting, 3},
+		{"resting keys forgotten", s.forgottenShares, million * cost.Bursts, 3},
 	} {
 		got, budget := 100*float64(b.part)/float64(max(1, b.whole)), b.percent+100/float64(cost.Bursts)
 		t.Logf("%s: %.2f %%, with a budget of %.2f %%", b.name, got, budget)
