@@ -2,11 +2,14 @@ package httpapi_test
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 func TestLimitInTheCall(t *testing.T) {
@@ -39,4 +42,42 @@ func TestLimitFollowsAReloadedRule(t *testing.T) {
 		rule = bucket.MustRule("api", "10/minute; mode off")
 		s.expect(s.post("/take", body), 200, "")
 	})
+}
+
+// Each call brings a new key and a new limit. Once the buckets have filled MaxMemory, and the node's
+// ring of receipts is full, further limits must take no memory.
+func TestOwnLimitsTakeBoundedMemory(t *testing.T) {
+	size.Long(t)
+	const callsToFill, maxGrowth = 20_000, 2 << 20
+	node, err := cluster.Start(t.Context(), cluster.Config{MaxMemory: 8 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(bucket.MustRule("api", "10/day")), Token: credential.New(token)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &server{T: t, Handler: handler}
+	var filled int64
+	calls := size.Of(20_000, 20_000, 1_000_000)
+	for i := range callsToFill + calls {
+		if i == callsToFill {
+			filled = liveHeap()
+		}
+		s.expect(s.post("/take", fmt.Sprintf(`{"rule": "api", "key": "%d", "limit": "%d/day"}`, i, 1_000_000+i)), 200, "")
+	}
+	if growth := liveHeap() - filled; growth > maxGrowth {
+		t.Errorf("the heap grew by %d bytes with %d further limits, want at most %d", growth, calls, maxGrowth)
+	}
+	runtime.KeepAlive(handler)
+}
+
+func liveHeap() int64 {
+	for range 3 { // package unique frees its values one or two cycles after their last use
+		runtime.GC()
+	}
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }
