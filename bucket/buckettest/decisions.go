@@ -147,6 +147,9 @@ func usageOf(l bucket.Limit, used int64) bucket.LimitUsage {
 	}
 	held := min(used, l.Capacity())
 	u := bucket.LimitUsage{Limit: l, Used: used, Remaining: l.Capacity() - held, Debt: used - held}
+	if used > 0 {
+		u.CountedUnder = l
+	}
 	switch {
 	case held == 0:
 	case l.Algorithm == bucket.TokenBucket || l.Algorithm == bucket.LeakyBucket:
