@@ -1,11 +1,9 @@
 package httpapi
 
 import (
-	"net/http"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // The range of a block. It excludes 0, which is what a missing Retry-After becomes in JavaScript, and
@@ -13,35 +11,29 @@ import (
 const minBlock, maxBlock = time.Millisecond, 366 * bucket.Day
 
 // block denies a key for some time, and so pauses its waiters.
-func (a *api) block(w http.ResponseWriter, r *http.Request) error {
-	fields, err := readObject(w, r)
+func (a *api) block(c call) (reply, error) {
+	rule, key, err := a.parseTarget(c.ctx, c.fields, rateLimit, "seconds")
 	if err != nil {
-		return err
+		return reply{}, err
 	}
-	rule, key, err := a.parseTarget(r.Context(), fields, rateLimit, "seconds")
+	d, err := c.fields.secondsField("seconds", minBlock, maxBlock)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
-	d, err := fields.secondsField("seconds", minBlock, maxBlock)
-	if err != nil {
-		return err
+	if err := a.node.Block(c.ctx, rule, key, d); err != nil {
+		return reply{}, err
 	}
-	if err := a.node.Block(r.Context(), rule, spent.Escape(key), d); err != nil {
-		return err
-	}
-	writeDone(w)
-	return nil
+	return done(), nil
 }
 
 // unblock ends the block of a key. Unlike reset, it keeps the usage.
-func (a *api) unblock(w http.ResponseWriter, r *http.Request) error {
-	rule, key, err := a.readRuleAndKey(w, r)
+func (a *api) unblock(c call) (reply, error) {
+	rule, key, err := a.parseTarget(c.ctx, c.fields, rateLimit)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
-	if err := a.node.Block(r.Context(), rule, spent.Escape(key), 0); err != nil {
-		return err
+	if err := a.node.Block(c.ctx, rule, key, 0); err != nil {
+		return reply{}, err
 	}
-	writeDone(w)
-	return nil
+	return done(), nil
 }

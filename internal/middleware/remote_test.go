@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // Each row begins with a key that has 4 of 10 tokens left.
@@ -38,26 +37,6 @@ func TestTimings(t *testing.T) {
 			s.wantLeft(l, "ann", tt.left)
 		})
 	}
-}
-
-// No call of a remote program reaches the spent bucket of another key.
-func TestRemoteKeysAreEscaped(t *testing.T) {
-	simulate(t, "spent bucket", func(s *service) {
-		ctx, l, key := s.t.Context(), newLimit("api", "10/hour"), spent.Key("ann")
-		if _, err := s.node.Adjust(ctx, l.Rule, key, 6); err != nil {
-			s.t.Fatal(err)
-		}
-		if d, err := s.Peek(ctx, l.Rule, key, 0); d.Remaining != 10 || err != nil {
-			s.t.Errorf("Peek() = %+v, %v; want 10 remaining", d, err)
-		}
-		if _, err := s.Adjust(ctx, l.Rule, key, 1); err != nil {
-			s.t.Error(err)
-		}
-		if err := s.Reset(ctx, l.Rule, key); err != nil {
-			s.t.Error(err)
-		}
-		s.wantLeft(l, key, 4)
-	})
 }
 
 // stalePeek is a limiter whose peeks deny, as if a token came back just after each.

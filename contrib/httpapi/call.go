@@ -1,0 +1,105 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// A call is a request of the JSON API. It has arrived over HTTP or as a line of a stream, and means
+// the same either way.
+type call struct {
+	ctx     context.Context // ends when the caller hangs up
+	serving context.Context // ends when the server begins to shut down
+	fields  jsonObject
+}
+
+// A reply is the response to a call.
+type reply struct {
+	status  int
+	headers limitHeaders
+	answer  any // the body
+	// isCrowded says that the caller wasn't allowed to wait, because too many wait already.
+	isCrowded bool
+}
+
+// done is the reply to a call that has no result.
+func done() reply { return reply{status: http.StatusOK, answer: struct{}{}} }
+
+// An endpoint answers the calls of one path.
+type endpoint struct {
+	answer      func(call) (reply, error)
+	maxBodySize int
+}
+
+// endpoints returns the calls of the JSON API by their paths.
+func (a *api) endpoints() map[string]endpoint {
+	return map[string]endpoint{
+		"/take":    {a.take, maxBodySize},
+		"/peek":    {a.peek, maxBodySize},
+		"/wait":    {a.wait, maxBodySize},
+		"/settle":  {a.settle, maxSettleBodySize},
+		"/adjust":  {a.adjust, maxBodySize},
+		"/block":   {a.block, maxBodySize},
+		"/unblock": {a.unblock, maxBodySize},
+		"/reset":   {a.reset, maxBodySize},
+		"/usage":   {a.usage, maxBodySize},
+		"/acquire": {a.acquire, maxBodySize},
+		"/renew":   {a.renew, maxBodySize},
+		"/release": {a.release, maxBodySize},
+	}
+}
+
+// overHTTP returns a handler for the calls of e that come as HTTP requests.
+func (a *api) overHTTP(e endpoint) func(http.ResponseWriter, *http.Request) error {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		fields, err := readObject(w, r, e.maxBodySize)
+		if err != nil {
+			return err
+		}
+		reply, err := e.answer(call{r.Context(), a.servers.untilShutdown(r), fields})
+		if err != nil {
+			return err
+		}
+		if reply.isCrowded {
+			w.Header().Set("Connection", "close") // or idle connections would evict those of the waiters
+		}
+		reply.headers.addTo(w.Header())
+		writeJSON(w, reply.status, "application/json", reply.answer)
+		return nil
+	}
+}
+
+// readObject reads a body that is one JSON object.
+func readObject(w http.ResponseWriter, r *http.Request, maxSize int) (jsonObject, error) {
+	// Require JSON, which a web page can't send to another origin without a CORS preflight.
+	if contentType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); contentType != "application/json" {
+		return nil, &problem{http.StatusUnsupportedMediaType, "Content-Type", "send application/json"}
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, int64(maxSize)))
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return nil, bodyTooLarge(maxSize)
+	}
+	if err != nil {
+		return nil, badRequest("body", "%v", err)
+	}
+	fields, err := parseObject(body)
+	// Only look at the header after a failure: some clients put a character set there.
+	if encoding := strings.ToLower(r.Header.Get("Content-Encoding")); err != nil && isCompression(encoding) {
+		return nil, &problem{http.StatusUnsupportedMediaType, "Content-Encoding", "the body is compressed with " + encoding + "; send it uncompressed"}
+	}
+	return fields, err
+}
+
+func bodyTooLarge(maxSize int) error {
+	return &problem{http.StatusRequestEntityTooLarge, "body", fmt.Sprintf("send at most %d bytes", maxSize)}
+}
+
+func isCompression(encoding string) bool {
+	return slices.Contains([]string{"gzip", "x-gzip", "deflate", "br", "zstd", "compress"}, encoding)
+}
