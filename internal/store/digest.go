@@ -18,6 +18,9 @@ const tagMask uint64 = 0xffff_ffff << 32
 // Partition returns the partition of the digest, below 1024.
 func (d Digest) Partition() int { return int(d.Hi >> (64 - partitionBits)) }
 
+// RuleTag returns a number that the digests of all keys of a rule share.
+func (d Digest) RuleTag() uint32 { return uint32(d.Lo >> 32) }
+
 // Key is the secret key for digests. All replicas of a cluster derive equal Keys.
 type Key [16]byte
 
