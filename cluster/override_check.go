@@ -41,6 +41,8 @@ func (o Override) check(now time.Time) (change bucket.Change, err error) {
 	}
 	require(!o.Block || o.Key != "", "field Block needs a Key; to deny all keys, change a limit to 0")
 	require(o.Until.After(now) && !o.Until.After(now.Add(MaxOverride)), "field Until must be in the future, and at most 90 days away, not %s", o.Until.Format(time.RFC3339))
+	id, idErr := parseID(o.ID)
+	require(o.ID == "" || idErr == nil && id != 0, "field ID must be a hexadecimal number of up to 16 digits, and not 0")
 	noteLength := utf8.RuneCountInString(o.Note)
 	require(noteLength <= maxNoteLength, "field Note has %d characters; the maximum is %d", noteLength, maxNoteLength)
 	return change, errors.Join(append(errs, checkAuthor(o.By))...)

@@ -169,6 +169,28 @@ func TestReplacedOverrideStaysEnded(t *testing.T) {
 	})
 }
 
+func TestOverrideWithAnIDIsMadeOnce(t *testing.T) {
+	n := start(t, Config{})
+	o := Override{ID: "00000000000c0ffe", AllRules: true, Change: "mode off", Until: time.Now().Add(time.Hour), By: "ann"}
+	for range 2 {
+		if made, err := n.Override(t.Context(), o); err != nil || made.ID != o.ID {
+			t.Fatalf("Override() = %+v, %v; want the ID %s", made, err, o.ID)
+		}
+		if _, err := n.EndOverride(t.Context(), o.ID, "bob"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, _ = n.Override(t.Context(), o)
+	if all := n.Overrides(); len(all) != 1 || all[0].Ended.IsZero() {
+		t.Errorf("Overrides() = %+v, want one that has ended", all)
+	}
+	for _, o.ID = range []string{"0", "ticket-7", "10000000000000000"} {
+		if _, err := n.Override(t.Context(), o); err == nil || !strings.Contains(err.Error(), "field ID") {
+			t.Errorf("Override(ID %q) = %v, want an error about the field", o.ID, err)
+		}
+	}
+}
+
 func TestInvalidOverrides(t *testing.T) {
 	n, soon := start(t, Config{}), time.Now().Add(time.Hour)
 	for _, plan := range []string{"quota@free: 1000/day calendar", "quota@gold: 10/second; 9000/day calendar"} {

@@ -11,6 +11,10 @@ const reservedPrefix = "\x00ledger\x00"
 // Key returns the key of the spent bucket that belongs to a client's key.
 func Key(key string) string { return reservedPrefix + "of " + key }
 
+// UnrankedKey returns the key for a record that Shoal keeps in a bucket, under a rule of its own. It
+// has the form of a spent bucket's key, because top keys omit those.
+func UnrankedKey(record string) string { return Key(record) }
+
 // ClientKey returns the client's key from which Key derived key. The overrides and exceptions of
 // the client's key also apply to its spent bucket.
 func ClientKey(key string) (clientKey string, isSpentKey bool) {

@@ -13,7 +13,7 @@ func drawKey(t *rapid.T) string {
 	return strings.Join(rapid.SliceOfN(pieces, 0, 4).Draw(t, "key"), "")
 }
 
-func TestNoClientNamesALedger(t *testing.T) {
+func TestNoClientNamesASpentBucket(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawKey(t), drawKey(t)
 		if holder, isSpentKey := ClientKey(Escape(a)); isSpentKey {

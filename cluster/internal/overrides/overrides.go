@@ -108,17 +108,21 @@ func New(c Config) *Table {
 	return &Table{config: c, wake: idle.NewSignal(), entries: map[uint64]Entry{}, members: map[replica.Incarnation]*member{}}
 }
 
-// Add assigns o an ID and a creation time, and stores it. It ends the overrides in force for the
-// same rule and key for which replaces returns true.
+// Add assigns o a creation time, and an ID unless it has one, and stores it. It ends the overrides in
+// force for the same rule and key for which replaces returns true. If the table already has the ID,
+// nothing changes.
 func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (id uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.prune()
+	if _, isRepeat := t.entries[o.Id]; isRepeat {
+		return o.Id, nil
+	}
 	added := Entry{Override: o}
 	if t.count(added.scope().holds) >= MaxPerScope {
 		return 0, ErrFull
 	}
-	o.Id, o.Made = rand.Uint64(), t.config.Wall().UnixNano()
+	o.Id, o.Made = cmp.Or(o.Id, rand.Uint64()), t.config.Wall().UnixNano()
 	hasSameRuleAndKey := func(e Entry) bool { return e.IsInForce() && bytes.Equal(e.Rule, o.Rule) && bytes.Equal(e.Key, o.Key) }
 	for _, e := range t.sorted(hasSameRuleAndKey) {
 		o.Made = max(o.Made, e.Made+1) // the new override must win, even if our clock is behind
@@ -208,7 +212,7 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 			skipped.Add(fmt.Errorf("an override has %d bytes", size))
 			continue
 		}
-		if known, ok := t.entries[o.Id]; !ok || endsEarlier(o, known.Override) {
+		if known, ok := t.entries[o.Id]; !ok || supersedes(o, known.Override) {
 			t.entries[o.Id] = Entry{o, known.HasExpired}
 		}
 	}
@@ -220,13 +224,17 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	return t.encode(), skipped.Err()
 }
 
-// endsEarlier reports whether o was ended before known, another version of the same override. Ties
-// are broken by EndedBy, so that all replicas agree on which operator ended it.
-func endsEarlier(o, known *pb.Override) bool {
-	if o.Ended == 0 || known.Ended == 0 {
+// supersedes reports whether o replaces known, another version of the same override. The earlier end
+// wins, and then the earlier creation, because two replicas may have added the same ID. Names break
+// ties, so that all replicas agree on the operator.
+func supersedes(o, known *pb.Override) bool {
+	if (o.Ended == 0) != (known.Ended == 0) {
 		return o.Ended != 0
 	}
-	return cmp.Or(cmp.Compare(o.Ended, known.Ended), slices.Compare(o.EndedBy, known.EndedBy)) < 0
+	return cmp.Or(
+		cmp.Compare(o.Ended, known.Ended), slices.Compare(o.EndedBy, known.EndedBy),
+		cmp.Compare(o.Made, known.Made), slices.Compare(o.By, known.By),
+	) < 0
 }
 
 // commitChange applies the table locally and schedules sending it to the members. Call it after

@@ -45,7 +45,7 @@ func TestNoOverrideComesBack(t *testing.T) {
 		for range 40 {
 			i := rapid.IntRange(0, 2).Draw(t, "replica")
 			r := tables[i]
-			switch rapid.IntRange(0, 3).Draw(t, "step") {
+			switch rapid.IntRange(0, 4).Draw(t, "step") {
 			case 0:
 				_, _ = r.add(rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "rule"), time.Duration(rapid.IntRange(1, 9).Draw(t, "hours"))*time.Hour)
 			case 1:
@@ -56,6 +56,9 @@ func TestNoOverrideComesBack(t *testing.T) {
 				r.now = r.now.Add(time.Duration(rapid.IntRange(-3, 4).Draw(t, "hours")) * time.Hour)
 			case 3:
 				_, _ = r.Merge(old[rapid.IntRange(0, len(old)-1).Draw(t, "table")])
+			case 4: // each replica may add the same override
+				same := &pb.Override{Id: 1, Until: time.Unix(1e9, 0).Add(9 * time.Hour).UnixNano(), By: fmt.Append(nil, i)}
+				_, _ = r.Add(same, func(*pb.Override) bool { return true })
 			}
 			old = append(old, r.Encode())
 			for _, e := range r.List() {
