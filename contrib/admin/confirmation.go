@@ -12,7 +12,7 @@ import (
 func (a *admin) ask(ctx context.Context, v view) view {
 	if !v.isUrgent() {
 		var err error
-		if v.Ticket, err = a.ledger.issue(ctx); err != nil {
+		if v.Ticket, err = a.tickets.issue(ctx); err != nil {
 			return v.withResult(errorResult(err))
 		}
 	}
@@ -28,7 +28,7 @@ func (a *admin) question(r *http.Request, v view) (view, proposal) {
 		if report, wasRun := a.reportUrgent(v); wasRun {
 			return report, proposal{}
 		}
-	} else if o := a.ledger.read(r.Context(), v.Ticket); o != open {
+	} else if o := a.tickets.read(r.Context(), v.Ticket); o != open {
 		return v.withOutcome(o), proposal{}
 	}
 	p, err := a.propose(r.Context(), r, v)
@@ -47,11 +47,11 @@ func (a *admin) confirm(ctx context.Context, r *http.Request, v view) view {
 		return v.withResult(a.run(ctx, r, v, nil).result)
 	}
 	ticket := v.Form.Get(confirmedField)
-	if o := a.ledger.claim(ctx, ticket); o != open {
+	if o := a.tickets.claim(ctx, ticket); o != open {
 		return v.withOutcome(o)
 	}
 	run := a.run(ctx, r, v, nil)
-	a.ledger.record(ctx, ticket, run.outcome)
+	a.tickets.record(ctx, ticket, run.outcome)
 	return v.withResult(run.result)
 }
 
@@ -64,9 +64,9 @@ func (a *admin) cancel(ctx context.Context, v view) view {
 		return v.withMessage("plain", "Canceled. As far as this replica knows, nothing has changed.").asDraft()
 	}
 	ticket := v.Form.Get(canceledField)
-	o := a.ledger.claim(ctx, ticket)
+	o := a.tickets.claim(ctx, ticket)
 	if o == open {
-		a.ledger.record(ctx, ticket, canceled)
+		a.tickets.record(ctx, ticket, canceled)
 		o = canceled
 	}
 	return v.withOutcome(o)

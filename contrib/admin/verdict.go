@@ -10,8 +10,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// This file explains a decision to the operator.
-
 // verdict explains the decision that a request for the given number of tokens would get.
 func verdict(d bucket.Decision, tokens int64, usage bucket.Usage, mode bucket.Mode, overrides []cluster.OverrideInfo) (findingStatus, string) {
 	switch {

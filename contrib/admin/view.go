@@ -14,7 +14,7 @@ type view struct {
 	Action     string     // path to which Form was posted
 	Form       url.Values `json:"-"`
 	IsQuestion bool       // the page asks whether to run the action
-	Ticket     string     // identifies the question in the ledger
+	Ticket     string     // identifies the question; see ticket.go
 	IsDraft    bool       // the action hasn't run, so the page shows Form again
 	Message    message
 }

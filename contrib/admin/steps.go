@@ -17,7 +17,7 @@ import (
 // question first, and confirms or cancels it. Three laws hold, whichever replica gets a request:
 //
 //   - A confirmation takes effect at most once. If that can't be ensured, it changes nothing; see
-//     ledger.go. The kill switch and the end of an override always work; see confirmation.go.
+//     ticket.go. The kill switch and the end of an override always work; see confirmation.go.
 //   - A repeat reports what the first attempt did, or that this is unknown. Back and reload repeat
 //     nothing, because a POST is answered with a redirect; see link.go.
 //   - No key is readable in a URL, and no response may be stored.
@@ -45,7 +45,7 @@ func (a *admin) actionHandler(name string) http.HandlerFunc {
 		v = a.nextView(r, v, err)
 		dropEarlierPages(w, r)
 		link, ok := linkTo(r, v)
-		if !ok { // then a reload sends the form again, which the ledger notices
+		if !ok { // then a reload sends the form again, whose ticket is used
 			a.show(w, r, v)
 			return
 		}

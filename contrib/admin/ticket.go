@@ -14,7 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/spent"
 )
 
-// A ledger lets each question be answered once, although every click may reach another replica. It
+// tickets lets each question be answered once, although every click may reach another replica. It
 // keeps its state in the cluster's buckets, and is safe for concurrent use.
 //
 // A question gets a ticket, which names up to three entries with different owners. Confirm and
@@ -23,7 +23,7 @@ import (
 //
 // One entry isn't enough. Its owner may crash before the standby has a copy of the claim, and the
 // ticket would be open again.
-type ledger struct {
+type tickets struct {
 	node  *cluster.Node
 	marks map[outcome]*bucket.Rule // the rule that counts each mark
 	all   *bucket.Rule             // reads all marks; the index of a limit is its outcome
@@ -62,36 +62,36 @@ const (
 	outcomePollInterval = 100 * time.Millisecond
 )
 
-var errNoLedger = errors.New("nothing has changed: no replica can record a confirmation now; try again in a few seconds")
+var errNoTicket = errors.New("nothing has changed: no replica can record a confirmation now; try again in a few seconds")
 
-func newLedger(node *cluster.Node) *ledger {
+func newTickets(node *cluster.Node) *tickets {
 	// The policy exempts a rule from the kill switch.
 	rule := func(limits ...string) *bucket.Rule {
 		return bucket.MustRule("shoal confirmations", strings.Join(limits, "; ")+"; policy deny")
 	}
-	l := &ledger{node: node, marks: map[outcome]*bucket.Rule{}}
+	ts := &tickets{node: node, marks: map[outcome]*bucket.Rule{}}
 	var limits []string
 	for mark := range numMarks {
 		limit := fmt.Sprintf("mark%d = 1000 per %.0f hours fixed", mark, ticketTTL.Hours())
-		l.marks[mark], limits = rule(limit), append(limits, limit)
+		ts.marks[mark], limits = rule(limit), append(limits, limit)
 	}
-	l.all = rule(limits...)
-	return l
+	ts.all = rule(limits...)
+	return ts
 }
 
 // issue returns a new ticket. It skips owners that don't answer, so that one slow replica stops no
 // action.
-func (l *ledger) issue(ctx context.Context) (ticket string, err error) {
+func (ts *tickets) issue(ctx context.Context) (ticket string, err error) {
 	var entries []string
 	isAsked := map[string]bool{}
 	for range maxCandidates {
 		entry := rand.Text()
-		owner := l.node.Locate(l.all, keyOf(entry)).Owner
+		owner := ts.node.Locate(ts.all, spent.UnrankedKey(entry)).Owner
 		if isAsked[owner] {
 			continue
 		}
 		isAsked[owner] = true
-		if count, isExact := l.add(ctx, entry, claimed, issueWeight); isExact && count == issueWeight {
+		if count, isExact := ts.add(ctx, entry, claimed, issueWeight); isExact && count == issueWeight {
 			entries = append(entries, entry)
 		}
 		if len(entries) == entriesPerTicket || len(isAsked) == maxOwnersAsked {
@@ -99,42 +99,42 @@ func (l *ledger) issue(ctx context.Context) (ticket string, err error) {
 		}
 	}
 	if len(entries) == 0 {
-		return "", errNoLedger
+		return "", errNoTicket
 	}
 	return strings.Join(entries, "."), nil
 }
 
 // claim returns open to at most one caller, who must then call record. The others get the outcome.
-func (l *ledger) claim(ctx context.Context, ticket string) outcome {
-	if l.read(ctx, ticket) != open {
-		return l.await(ctx, ticket)
+func (ts *tickets) claim(ctx context.Context, ticket string) outcome {
+	if ts.read(ctx, ticket) != open {
+		return ts.await(ctx, ticket)
 	}
 	// All requests claim the entries in the same order. Otherwise two could each win one, and
 	// neither would act.
 	for _, entry := range entriesOf(ticket) {
-		count, isExact := l.add(ctx, entry, claimed, claimWeight)
+		count, isExact := ts.add(ctx, entry, claimed, claimWeight)
 		if !isExact {
 			return unknown
 		}
 		if count != issueWeight+claimWeight {
-			return l.await(ctx, ticket)
+			return ts.await(ctx, ticket)
 		}
 	}
 	return open
 }
 
 // record stores the outcome of a claimed ticket.
-func (l *ledger) record(ctx context.Context, ticket string, o outcome) {
-	parallel.Each(entriesOf(ticket), func(entry string) { l.add(ctx, entry, o, 1) })
+func (ts *tickets) record(ctx context.Context, ticket string, o outcome) {
+	parallel.Each(entriesOf(ticket), func(entry string) { ts.add(ctx, entry, o, 1) })
 }
 
 // await returns the outcome of a ticket that the caller couldn't claim, which is never open.
-func (l *ledger) await(ctx context.Context, ticket string) outcome {
+func (ts *tickets) await(ctx context.Context, ticket string) outcome {
 	deadline := time.Now().Add(outcomeTimeout)
-	o := l.read(ctx, ticket)
+	o := ts.read(ctx, ticket)
 	for o == claimed && time.Now().Before(deadline) {
 		time.Sleep(outcomePollInterval)
-		o = l.read(ctx, ticket)
+		o = ts.read(ctx, ticket)
 	}
 	if o == open {
 		return unknown
@@ -144,10 +144,10 @@ func (l *ledger) await(ctx context.Context, ticket string) outcome {
 
 // read returns the outcome of a ticket, and changes nothing. One entry proves a claim or its
 // outcome, but only all together prove that the ticket is open.
-func (l *ledger) read(ctx context.Context, ticket string) outcome {
+func (ts *tickets) read(ctx context.Context, ticket string) outcome {
 	result := open
 	for _, entry := range entriesOf(ticket) {
-		switch o := l.readEntry(ctx, entry); o {
+		switch o := ts.readEntry(ctx, entry); o {
 		case open:
 		case unknown, claimed:
 			if result != claimed {
@@ -160,8 +160,8 @@ func (l *ledger) read(ctx context.Context, ticket string) outcome {
 	return result
 }
 
-func (l *ledger) readEntry(ctx context.Context, entry string) outcome {
-	usage, err := l.node.Usage(ctx, l.all, keyOf(entry))
+func (ts *tickets) readEntry(ctx context.Context, entry string) outcome {
+	usage, err := ts.node.Usage(ctx, ts.all, spent.UnrankedKey(entry))
 	if err != nil || usage.Shared { // a shared bucket has the marks of other entries
 		return unknown
 	}
@@ -181,12 +181,9 @@ func (l *ledger) readEntry(ctx context.Context, entry string) outcome {
 
 // add adds to a mark of an entry, and returns its new count. isExact reports whether that count comes
 // from the owner. Unlike Take, Adjust isn't counted among the service's decisions.
-func (l *ledger) add(ctx context.Context, entry string, mark outcome, weight int64) (count int64, isExact bool) {
-	d, err := l.node.Adjust(ctx, l.marks[mark], keyOf(entry), weight)
-	return l.marks[mark].Capacity() - d.Remaining, err == nil && !d.Degraded
+func (ts *tickets) add(ctx context.Context, entry string, mark outcome, weight int64) (count int64, isExact bool) {
+	d, err := ts.node.Adjust(ctx, ts.marks[mark], spent.UnrankedKey(entry), weight)
+	return ts.marks[mark].Capacity() - d.Remaining, err == nil && !d.Degraded
 }
 
 func entriesOf(ticket string) []string { return strings.SplitN(ticket, ".", entriesPerTicket) }
-
-// keyOf returns the key of an entry's buckets. Top keys omit such a key.
-func keyOf(entry string) string { return spent.Key(entry) }

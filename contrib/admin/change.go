@@ -14,8 +14,6 @@ import (
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
-// This file contains the actions that create and end overrides.
-
 // setLimit changes the count and the burst of limits, for a rule or for one key.
 func (a *admin) setLimit(ctx context.Context, form url.Values, operator string) (proposal, error) {
 	s, err := a.scopeOf(ctx, form)
