@@ -39,7 +39,7 @@ type Limiter interface {
 	TakeAtMost(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 	// TakeAll makes all charges or none. Decisions.Allowed reports which.
 	TakeAll(ctx context.Context, charges []Charge) (Decisions, error)
-	// Peek returns the decision that Take would return now, and charges nothing.
+	// Peek returns the decision that Take or Acquire would return now, and charges nothing.
 	Peek(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
 	// Wait charges tokens to key, and blocks until it is the request's turn.
 	Wait(ctx context.Context, rule *Rule, key string, tokens int64) (Decision, error)
@@ -62,7 +62,8 @@ type Limiter interface {
 
 	// Usage returns what key has used under each limit of the rule, and changes nothing.
 	Usage(ctx context.Context, rule *Rule, key string) (Usage, error)
-	// Reset gives key all its tokens back, and ends a block.
+	// Reset gives key all its tokens back, and ends a block. Under a concurrency limit, it ends
+	// the key's leases.
 	Reset(ctx context.Context, rule *Rule, key string) error
 	// Block denies every request for key for the given time.
 	Block(ctx context.Context, rule *Rule, key string, d time.Duration) error

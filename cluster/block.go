@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -29,7 +28,7 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 	if d < 0 || d > maxBlockDuration {
 		return fmt.Errorf("cluster: invalid block duration %v; it must be between 0 and %v", d, maxBlockDuration)
 	}
-	if !isNilOrZero(rule) && opaque.IsConcurrent(rule) {
+	if isConcurrent(rule) {
 		return notRateLimitError("Block needs a rate limit; to block a key under a concurrency limit, use an Override with Block")
 	}
 	v, err := n.sendChange(ctx, rule, key, store.Request{Op: store.Block, BlockFor: d})
@@ -41,3 +40,10 @@ func (n *Node) Block(ctx context.Context, rule *bucket.Rule, key string, d time.
 	}
 	return err
 }
+
+// notRateLimitError is a bucket.ErrNotRateLimit with its own remedy, because Acquire can't replace
+// Block.
+type notRateLimitError string
+
+func (e notRateLimitError) Error() string { return "cluster: " + string(e) }
+func (e notRateLimitError) Unwrap() error { return bucket.ErrNotRateLimit }

@@ -203,7 +203,6 @@ func TestErrors(t *testing.T) {
 		{ask(ctx, rule, -1), bucket.ErrBadCost},
 		{ask(ctx, concurrent, 1), bucket.ErrNotRateLimit},
 		{ask(canceled, rule, 1), context.Canceled},
-		{n.Reset(ctx, concurrent, "alice"), bucket.ErrNotRateLimit},
 		{notConcurrent, bucket.ErrNotConcurrencyLimit},
 	} {
 		if !errors.Is(tt.got, tt.want) {

@@ -222,7 +222,7 @@ func TestErrorsAreThoseOfANode(t *testing.T) {
 		for i, tt := range []struct{ got, want error }{
 			{second(l.Take(ctx, nil, "a", 1)), bucket.ErrNilRule},
 			{second(l.Peek(ctx, rate, "a", -1)), bucket.ErrBadCost},
-			{second(l.Usage(ctx, slots, "a")), bucket.ErrNotRateLimit},
+			{second(l.Take(ctx, slots, "a", 1)), bucket.ErrNotRateLimit},
 			{third(l.Acquire(ctx, rate, "a")), bucket.ErrNotConcurrencyLimit},
 			{second(l.Settle(ctx, bucket.Receipt{}, 1)), bucket.ErrBadReceipt},
 			{second(l.Settle(ctx, taken.Receipt, 2)), bucket.ErrNoDebt},

@@ -15,27 +15,31 @@ import (
 
 // This file checks, decides and records a call. Its methods require l.mu to be held.
 
-// check fails the test if the rule is nil or of the wrong kind. needsSlots is true if the call
-// requires a concurrency limit.
-func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, needsSlots bool) error {
+// ruleKind is the kind of rule that a call accepts.
+type ruleKind int
+
+const (
+	anyRule ruleKind = iota
+	rateLimit
+	concurrencyLimit
+)
+
+// check fails the test if tokens is negative, or the rule is nil or of the wrong kind.
+func (l *Limiter) check(ctx context.Context, rule *bucket.Rule, kind ruleKind, tokens int64) error {
+	if tokens < 0 {
+		return l.fail("%w: tokens must be at least 0, not %d", bucket.ErrBadCost, tokens)
+	}
 	if rule == nil || rule.Name() == "" {
 		return l.fail("%w", bucket.ErrNilRule)
 	}
 	l.recordNames(rule)
 	switch _, hasSlots := rule.Concurrent(); {
-	case needsSlots && !hasSlots:
+	case kind == concurrencyLimit && !hasSlots:
 		return l.fail("rule %q: %w", rule.Name(), bucket.ErrNotConcurrencyLimit)
-	case hasSlots && !needsSlots:
+	case kind == rateLimit && hasSlots:
 		return l.fail("rule %q: %w", rule.Name(), bucket.ErrNotRateLimit)
 	}
 	return ctx.Err()
-}
-
-func (l *Limiter) checkRate(ctx context.Context, rule *bucket.Rule, tokens int64) error {
-	if tokens < 0 {
-		return l.fail("%w: tokens must be at least 0, not %d", bucket.ErrBadCost, tokens)
-	}
-	return l.check(ctx, rule, false)
 }
 
 // fail fails the test, and returns the same text as an error.
@@ -61,6 +65,9 @@ func (l *Limiter) issueReceipt(rule *bucket.Rule, key string, tokens int64, isFr
 // decide returns the decision about a request, and charges nothing.
 func (l *Limiter) decide(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
 	d, isDenied := l.denialOf(rule, key, tokens)
+	if opaque.IsConcurrent(rule) {
+		d.RetryAfter, d.ResetAfter = 0, 0 // nobody knows when a running request ends
+	}
 	if !isDenied || rule.Mode() == bucket.Off {
 		return l.allowedDecision(rule, key, tokens)
 	}
@@ -146,7 +153,11 @@ func usageOf(l bucket.Limit, used int64) bucket.LimitUsage {
 		return bucket.LimitUsage{Limit: l}
 	}
 	held := min(used, l.Capacity())
-	u := bucket.LimitUsage{Limit: l, Used: used, Remaining: l.Capacity() - held, Debt: used - held}
+	u := bucket.LimitUsage{Limit: l, Used: used, Remaining: l.Capacity() - held}
+	if l.Algorithm == bucket.Concurrent {
+		return u
+	}
+	u.Debt = used - held
 	if used > 0 {
 		u.CountedUnder = l
 	}

@@ -114,7 +114,7 @@ func (s *Service) peekForDenial(ctx context.Context, descriptors []descriptorSta
 	defer cancel()
 	parallel.ForAtMost(maxParallel, len(descriptors), func(i int) {
 		desc := descriptors[i]
-		if desc.Rule == nil || desc.timing == middleware.Incurred {
+		if desc.Rule == nil || opaque.IsConcurrent(desc.Rule) || desc.timing == middleware.Incurred {
 			return
 		}
 		desc.decision, desc.err = s.limiter.Peek(ctx, desc.Rule, spent.Escape(desc.Key), max(1, desc.tokens))

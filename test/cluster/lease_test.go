@@ -231,3 +231,22 @@ func TestReleasedLeasesStayFreeAfterACut(t *testing.T) {
 		})
 	}
 }
+
+func TestLeakingRuleLeavesLeasesForOthers(t *testing.T) {
+	sim.Long(t)
+	sim.Run(t, func(s *sim.Cluster) {
+		r, leaking := s.StartAlone(), bucket.MustRule("leaking", "1 concurrent")
+		s.Add(r)
+		const room = 100_000
+		for i := range room + 1 {
+			_, _, err := r.AcquireLease(s.Context(), leaking, fmt.Sprint(i), time.Hour)
+			if isFull := errors.Is(err, bucket.ErrNoMemory); isFull != (i == room) {
+				s.Fatalf("AcquireLease(key %d) = %v, want room for exactly %d", i, err, room)
+			}
+		}
+		if !r.Log.Has("rule=leaking") {
+			s.Errorf("the log doesn't name the rule:\n%s", r.Log)
+		}
+		holdLeases(s, 1000, time.Hour).expectTaken(r, 1000, "beside the leak")
+	})
+}

@@ -162,7 +162,6 @@ func TestUsageErrors(t *testing.T) {
 			}
 		}
 		check(s.Context(), nil, bucket.ErrNilRule)
-		check(s.Context(), bucket.MustRule("jobs", "2 concurrent"), bucket.ErrNotRateLimit)
 		check(ended, rule, context.Canceled)
 		s.Leave(r)
 		check(s.Context(), rule, bucket.ErrClosed)

@@ -49,8 +49,16 @@ func comparedCalls() map[string]comparedCall {
 			return d, errors.Join(err, l.Refund(ctx, d.Receipt))
 		}),
 		"Reset": deciding(func(l limiter, ctx context.Context, rule *bucket.Rule, key string, cost int64) (bucket.Decision, error) {
-			d, _ := l.Take(ctx, rule, key, cost)
-			return d, l.Reset(ctx, rule, key)
+			if _, isConcurrent := rule.Concurrent(); isConcurrent {
+				release, _, _ := l.Acquire(ctx, rule, key)
+				defer release()
+			} else {
+				_, _ = l.Take(ctx, rule, key, cost)
+			}
+			if err := l.Reset(ctx, rule, key); err != nil {
+				return bucket.Decision{}, err
+			}
+			return l.Peek(ctx, rule, key, cost)
 		}),
 		"Block": deciding(func(l limiter, ctx context.Context, rule *bucket.Rule, key string, cost int64) (bucket.Decision, error) {
 			err := l.Block(ctx, rule, key, time.Minute)

@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster/internal/idle"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -67,7 +68,8 @@ func (t *Table) LapsedLeases() int64 {
 func (t *Table) recordChanges(changes []lease, now clock.Instant) (allFit bool) {
 	allFit = true
 	for _, l := range changes {
-		if t.mergeLease(l, t.MaxLeases, now) {
+		l.Revivals = t.revivalsAfterChange(l.leaseID)
+		if t.mergeLease(l, newLeaseFactor, now) {
 			t.copyToStandby(l.Digest.Partition(), l)
 		} else {
 			allFit = false
@@ -76,34 +78,58 @@ func (t *Table) recordChanges(changes []lease, now clock.Instant) (allFit bool) 
 	return allFit
 }
 
-// mergeCopies stores leases that an owner has accepted before. They get twice the room, so that a full
-// replica can still take over from another one. t.mu is held.
+// revivalsAfterChange returns the Revivals for a change of a lease, which only the owner knows. t.mu is
+// held.
+func (t *Table) revivalsAfterChange(id leaseID) uint32 {
+	switch stored := t.leases.find(id); {
+	case stored == nil:
+		return 0
+	case stored.ByReset:
+		return stored.Revivals + 1
+	default:
+		return stored.Revivals
+	}
+}
+
+// resetLeases ends the leases of a key until their next renewal. It keeps them as ended, so that no
+// copy brings them back. t.mu is held.
+func (t *Table) resetLeases(d store.Digest, now clock.Instant) {
+	for _, l := range t.leases.runningLeases(d) {
+		l.Ended, l.ByReset = true, true
+		t.mergeLease(l, newLeaseFactor, now)
+		t.copyToStandby(d.Partition(), l)
+	}
+}
+
+// mergeCopies stores leases that an owner has accepted before. t.mu is held.
 func (t *Table) mergeCopies(copies []lease, now clock.Instant) {
 	for _, l := range shiftLeases(copies, now) {
-		t.mergeLease(l, 2*t.MaxLeases, now)
+		t.mergeLease(l, copiedLeaseFactor, now)
 		t.leases.placements[l.Digest.Partition()].strayUntil = 0
 	}
 }
 
 // mergeLease stores a state of a lease, unless the stored one supersedes it. It returns false if the
-// lease is new, and maxRunning leases are running already. t.mu is held.
-func (t *Table) mergeLease(l lease, maxRunning int, now clock.Instant) (fits bool) {
+// lease would begin to run, and its rule has no room. t.mu is held.
+func (t *Table) mergeLease(l lease, factor roomFactor, now clock.Instant) (fits bool) {
 	set := &t.leases.leaseSet
 	if l.Ended {
 		l.Expire = t.forgetEndAt(l, now)
 	}
-	switch stored := set.find(l.leaseID); {
+	stored := set.find(l.leaseID)
+	isRunning := stored != nil && !stored.Ended
+	switch {
 	case stored != nil && !l.supersedes(stored.lease):
 		return true
-	case l.Ended && set.ended >= t.MaxLeases: // free the slot, but don't remember the end
+	case l.Ended && !t.hasRoom(&set.ended, l, newLeaseFactor): // free the slot, but don't remember the end
 		if stored != nil {
 			set.remove(stored)
 		}
 		return true
+	case !l.Ended && !isRunning && !t.hasRoom(&set.running, l, factor):
+		return false
 	case stored != nil:
 		set.update(stored, l)
-	case !l.Ended && set.running >= maxRunning:
-		return false
 	default:
 		set.add(l)
 	}
@@ -117,7 +143,7 @@ func (t *Table) mergeLease(l lease, maxRunning int, now clock.Instant) (fits boo
 // end, and can bring the lease back until it would have lapsed. Half of the room is kept for recent
 // ends, which those of long leases would otherwise crowd out. t.mu is held.
 func (t *Table) forgetEndAt(l lease, now clock.Instant) clock.Instant {
-	if t.leases.ended >= t.MaxLeases/2 {
+	if t.leases.ended.total >= t.MaxLeases/2 {
 		return now.Add(endedTTL)
 	}
 	return max(l.Expire, now.Add(endedTTL))

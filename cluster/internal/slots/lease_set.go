@@ -19,13 +19,27 @@ type lease struct {
 	leaseID
 	Expire clock.Instant // when the lease lapses, or is forgotten if it has ended
 	Ended  bool
+	// ByReset says that a reset has ended the lease, and not its holder. A renewal then revives it.
+	ByReset bool
+	// Revivals counts those renewals. Without it, a late copy from before the reset would look like one.
+	Revivals uint32
 }
 
-// supersedes reports whether l replaces another state of the same lease. An end is final, and a
-// renewal only postpones the expiry. So messages may arrive twice and in any order, and no two
-// clocks need to agree.
+// isReleased reports whether the lease has ended for good.
+func (l lease) isReleased() bool { return l.Ended && !l.ByReset }
+
+// supersedes reports whether l replaces another state of the same lease. A release is final, a
+// reset holds until the next revival, and any other renewal only postpones the expiry. So messages
+// may arrive twice and in any order, and no two clocks need to agree.
 func (l lease) supersedes(other lease) bool {
-	if other.Ended {
+	switch {
+	case other.isReleased():
+		return false
+	case l.isReleased():
+		return true
+	case l.Revivals != other.Revivals:
+		return l.Revivals > other.Revivals
+	case other.Ended:
 		return false
 	}
 	return l.Ended || l.Expire > other.Expire
@@ -36,7 +50,7 @@ func (l lease) supersedes(other lease) bool {
 type leaseSet struct {
 	partitions     [ring.Partitions]*leasesOfPartition // nil if empty, which frees the maps
 	byExpiry       leaseHeap
-	running, ended int
+	running, ended leaseCount
 }
 
 type leasesOfPartition struct {
@@ -62,6 +76,17 @@ func (s *leaseSet) runningOf(d store.Digest) int64 {
 		return p.running[d]
 	}
 	return 0
+}
+
+// runningLeases returns a key's leases that haven't ended. Unlike the other operations, it searches
+// the whole partition.
+func (s *leaseSet) runningLeases(d store.Digest) (running []lease) {
+	for _, stored := range s.inPartition(d.Partition()) {
+		if stored.Digest == d && !stored.Ended {
+			running = append(running, stored.lease)
+		}
+	}
+	return running
 }
 
 // inPartition returns the leases of a partition. The caller may remove them while it iterates.
@@ -113,10 +138,10 @@ func (s *leaseSet) remove(stored *storedLease) {
 // count adds delta to the counters that include l.
 func (s *leaseSet) count(l lease, delta int) {
 	if l.Ended {
-		s.ended += delta
+		s.ended.add(l, delta)
 		return
 	}
-	s.running += delta
+	s.running.add(l, delta)
 	running := s.partitions[l.Digest.Partition()].running
 	running[l.Digest] += int64(delta)
 	if running[l.Digest] == 0 {

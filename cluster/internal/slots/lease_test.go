@@ -10,6 +10,8 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // plenty is a limit that no test reaches.
@@ -243,11 +245,37 @@ func TestLeasesAreBounded(t *testing.T) {
 			r.must(r.lease(asker, plenty, time.Hour))
 			r.tables[1].mu.Lock()
 			defer r.tables[1].mu.Unlock()
-			if n := r.tables[1].leases.ended; n != maxLeases {
+			if n := r.tables[1].leases.ended.total; n != maxLeases {
 				t.Errorf("the owner remembers %d ends, want %d", n, maxLeases)
 			}
 		})
 	}
+}
+
+// A rule that leaks leases, or ends very many, takes no room that another rule needs. That holds even
+// after the owner has taken over the leaked leases of a second replica.
+func TestRuleLeavesRoomForOthers(t *testing.T) {
+	simulate(t, 2, func(r *replicas) {
+		owner, flooded := r.tables[1], store.Digest{Hi: key1.Hi, Lo: 5 << 32}
+		var takenOver []lease
+		for number := range uint64(10 * maxLeases) {
+			_ = owner.RenewLease(r.Context(), flooded, number, time.Hour)
+			r.must(owner.EndLease(r.Context(), flooded, 1<<20+number, time.Hour))
+			takenOver = append(takenOver, lease{leaseID: leaseID{flooded, 2<<20 + number}, Expire: clock.Instant(time.Hour)})
+		}
+		r.merge(1, appendLeases(nil, takenOver))
+		if taken, _ := owner.Taken(r.Context(), flooded); taken != 2*maxLeases {
+			t.Errorf("the flooded rule has %d leases, want %d", taken, 2*maxLeases)
+		}
+		const others = maxLeases / 4
+		for number := range uint64(others) {
+			r.must(r.lease(2, number, time.Hour))
+		}
+		r.expectTaken(others, "beside the flood")
+		r.must(r.tables[2].EndLease(r.Context(), key1, 0, time.Hour))
+		r.must(r.tables[2].RenewLease(r.Context(), key1, 0, time.Hour))
+		r.expectTaken(others-1, "after a late renewal beside the flood")
+	})
 }
 
 // The ends of long leases leave room for a recent one, so a late renewal still has no effect.
