@@ -35,23 +35,25 @@ func done() reply { return reply{status: http.StatusOK, answer: struct{}{}} }
 type endpoint struct {
 	answer      func(call) (reply, error)
 	maxBodySize int
+	// announcesWaits says that answer asks its context for Done before any wait; see callContext.
+	announcesWaits bool
 }
 
-// endpoints returns the calls of the JSON API by their paths.
-func (a *api) endpoints() map[string]endpoint {
+// newEndpoints returns the calls of the JSON API by their paths.
+func (a *api) newEndpoints() map[string]endpoint {
 	return map[string]endpoint{
-		"/take":    {a.take, maxBodySize},
-		"/peek":    {a.peek, maxBodySize},
-		"/wait":    {a.wait, maxBodySize},
-		"/settle":  {a.settle, maxSettleBodySize},
-		"/adjust":  {a.adjust, maxBodySize},
-		"/block":   {a.block, maxBodySize},
-		"/unblock": {a.unblock, maxBodySize},
-		"/reset":   {a.reset, maxBodySize},
-		"/usage":   {a.usage, maxBodySize},
-		"/acquire": {a.acquire, maxBodySize},
-		"/renew":   {a.renew, maxBodySize},
-		"/release": {a.release, maxBodySize},
+		"/take":    {answer: a.take, maxBodySize: maxBodySize, announcesWaits: true},
+		"/peek":    {answer: a.peek, maxBodySize: maxBodySize},
+		"/wait":    {answer: a.wait, maxBodySize: maxBodySize},
+		"/settle":  {answer: a.settle, maxBodySize: maxSettleBodySize, announcesWaits: true},
+		"/adjust":  {answer: a.adjust, maxBodySize: maxBodySize},
+		"/block":   {answer: a.block, maxBodySize: maxBodySize},
+		"/unblock": {answer: a.unblock, maxBodySize: maxBodySize},
+		"/reset":   {answer: a.reset, maxBodySize: maxBodySize},
+		"/usage":   {answer: a.usage, maxBodySize: maxBodySize},
+		"/acquire": {answer: a.acquire, maxBodySize: maxBodySize},
+		"/renew":   {answer: a.renew, maxBodySize: maxBodySize},
+		"/release": {answer: a.release, maxBodySize: maxBodySize},
 	}
 }
 

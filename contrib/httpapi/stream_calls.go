@@ -1,0 +1,204 @@
+package httpapi
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"runtime"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+)
+
+// One goroutine at a time has the turn to read a stream. It answers each call itself, because waking
+// another goroutine costs more than a decision. If a call is about to wait, for another replica or for
+// its turn, its goroutine passes the turn to read to another one. So a slow call holds up no other.
+
+const (
+	// maxLineSize has room for the largest body, and a path.
+	maxLineSize = maxSettleBodySize + 64
+	// maxSlowCalls bounds the calls of all streams that wait, or whose replies wait for their client.
+	// One stream gets a fifth of them, as a key does in waiters. Beyond that each stream may have one,
+	// like any other connection.
+	maxSlowCalls = 4096
+	// roomTimeout is how long a stream with too many slow calls reads nothing, before it is retired.
+	// A burst of calls to healthy owners makes room much sooner.
+	roomTimeout = 50 * time.Millisecond
+	// maxIdleGoroutines bounds the goroutines that all streams keep for their next slow calls. Growing
+	// the stack of a new one costs as much as a decision.
+	maxIdleGoroutines = 512
+)
+
+// streamTotals holds what the streams of one handler count together.
+type streamTotals struct{ slowCalls, idleGoroutines atomic.Int64 }
+
+// work reads and answers calls whenever this goroutine has the turn, as it does at first.
+func (s *stream) work() {
+	defer s.recoverPanic()
+	for s.answerUntilSlowCall() && s.awaitTurn() {
+	}
+}
+
+// answerUntilSlowCall answers calls, until one of them has given up the turn to read. It returns false
+// if the connection has ended instead.
+func (s *stream) answerUntilSlowCall() bool {
+	s.awaitRoom()
+	for {
+		line, err := s.nextLine()
+		if err != nil {
+			s.hangUp()
+			return false
+		}
+		number, ok := s.accept()
+		if !ok {
+			s.flush()
+			_, _ = io.Copy(io.Discard, s.in) // the client repeats these calls elsewhere
+			s.hangUp()
+			return false
+		}
+		if isSlow := s.answer(number, line); isSlow {
+			return true
+		}
+	}
+}
+
+// nextLine returns the next line, cut off after maxLineSize. Before it waits for the client, it sends the
+// replies, so calls that arrive together are answered together.
+func (s *stream) nextLine() (line []byte, err error) {
+	if arrived, _ := s.in.Peek(s.in.Buffered()); bytes.IndexByte(arrived, '\n') < 0 || s.replies.isFull() {
+		s.flush()
+	}
+	for {
+		part, err := s.in.ReadSlice('\n')
+		line = append(line, part[:min(len(part), maxLineSize-len(line))]...)
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return bytes.TrimSuffix(line, []byte("\n")), err
+		}
+	}
+}
+
+// answer makes the call on a line, and reports whether that has given up the turn to read.
+func (s *stream) answer(number int64, line []byte) (isSlow bool) {
+	defer s.unanswered.Done()
+	ctx := &callContext{Context: s.ctx, stream: s}
+	r, err := s.call(ctx, line)
+	if err != nil {
+		r = problemReply(err)
+	}
+	s.replies.addReply(number, &r)
+	if ctx.turnSettled.CompareAndSwap(false, true) {
+		return false
+	}
+	defer s.endSlowCall()
+	if s.slowCalls.Load() > 1 {
+		runtime.Gosched() // an owner answers many calls in one frame, so let them share a write
+	}
+	s.flush()
+	return true
+}
+
+// call makes the call on a line, which is a path, a space and a body.
+func (s *stream) call(ctx *callContext, line []byte) (reply, error) {
+	path, body, _ := bytes.Cut(line, []byte(" "))
+	e, ok := s.api.endpoints[string(path)]
+	if !ok {
+		return reply{}, &problem{http.StatusNotFound, "path", "begin the line with a call such as /take, and a space"}
+	}
+	if len(body) > e.maxBodySize {
+		return reply{}, bodyTooLarge(e.maxBodySize)
+	}
+	fields, err := parseObject(body)
+	if err != nil {
+		return reply{}, err
+	}
+	if !e.announcesWaits {
+		ctx.passTurn()
+	}
+	return e.answer(call{ctx, s.serving, fields})
+}
+
+// callContext is the context of one call. Code that is about to wait asks for Done, so that is the
+// moment to pass the turn on.
+type callContext struct {
+	context.Context
+	stream *stream
+	// turnSettled is set when the turn is passed on, or the call ends with it. A goroutine that outlives
+	// the call may still ask for Done, and must not pass on the turn of a later call.
+	turnSettled atomic.Bool
+}
+
+func (c *callContext) Done() <-chan struct{} {
+	c.passTurn()
+	return c.Context.Done()
+}
+
+// passTurn makes another goroutine read the stream, unless the call has done so or has ended.
+func (c *callContext) passTurn() {
+	if !c.turnSettled.CompareAndSwap(false, true) {
+		return
+	}
+	s := c.stream
+	s.slowCalls.Add(1)
+	s.api.streams.slowCalls.Add(1)
+	select {
+	case s.turn <- struct{}{}:
+	default:
+		s.goroutines.Go(s.work)
+	}
+}
+
+func (s *stream) endSlowCall() {
+	s.slowCalls.Add(-1)
+	s.api.streams.slowCalls.Add(-1)
+	select {
+	case s.slowEnded <- struct{}{}:
+	default:
+	}
+}
+
+// awaitRoom waits until the stream may have another slow call, or is retired for having too many.
+func (s *stream) awaitRoom() {
+	if s.hasRoom() {
+		return
+	}
+	s.flush()
+	for timeout := time.After(roomTimeout); !s.hasRoom(); {
+		select {
+		case <-s.slowEnded:
+		case <-timeout:
+			s.retire()
+			return
+		}
+	}
+}
+
+func (s *stream) hasRoom() bool {
+	own := s.slowCalls.Load()
+	return own == 0 || own*freePlacesPerWaiter < maxSlowCalls-s.api.streams.slowCalls.Load()
+}
+
+// awaitTurn waits for the turn to read. It returns false if the goroutine should end instead.
+func (s *stream) awaitTurn() bool {
+	idle := &s.api.streams.idleGoroutines
+	defer idle.Add(-1)
+	if idle.Add(1) > maxIdleGoroutines {
+		return false
+	}
+	select {
+	case <-s.turn:
+		return true
+	case <-s.ctx.Done():
+		return false
+	}
+}
+
+// recoverPanic ends only the connection, as net/http does after a panic in Options.Rule.
+func (s *stream) recoverPanic() {
+	if v := recover(); v != nil {
+		s.api.rejectionLog.Error("a call on a stream of the HTTP API has panicked", "panic", v, "stack", string(debug.Stack()))
+		s.hangUp()
+	}
+}

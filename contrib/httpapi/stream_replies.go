@@ -1,0 +1,85 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const (
+	// writeTimeout is how long a client may leave its replies unread, once its socket is full.
+	writeTimeout = 10 * time.Second
+	// fullSize is the size in bytes from which replies don't wait for those of further calls.
+	fullSize = 16 << 10
+)
+
+// replyWriter collects the replies of a stream, and writes them together. It is safe for concurrent use.
+//
+// Whoever adds replies also flushes them, and the goroutine that reads does so before it reads more. So
+// a client that reads nothing soon stops its own calls, and its replies don't pile up.
+type replyWriter struct {
+	conn net.Conn
+	// spare holds the buffer that isn't being filled. To take it is to have the turn to write.
+	spare chan []byte
+
+	mu      sync.Mutex
+	pending []byte
+}
+
+func (w *replyWriter) init(conn net.Conn) {
+	w.conn, w.spare = conn, make(chan []byte, 1)
+	w.spare <- nil
+}
+
+func (w *replyWriter) add(text []byte) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pending = append(w.pending, text...)
+}
+
+// addReply adds the line that answers the call with the given number.
+func (w *replyWriter) addReply(number int64, r *reply) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	b := strconv.AppendInt(append(w.pending, `{"call":`...), number, 10)
+	b = strconv.AppendInt(append(b, `,"status":`...), int64(r.status), 10)
+	headers := map[string]string{}
+	for name, value := range r.headers.all {
+		headers[name] = value
+	}
+	text, _ := json.Marshal(headers)
+	b = append(append(b, `,"headers":`...), text...)
+	text, _ = json.Marshal(r.answer)
+	b = append(append(b, `,"answer":`...), text...)
+	w.pending = append(b, "}\n"...)
+}
+
+func (w *replyWriter) isFull() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.pending) >= fullSize
+}
+
+// flush returns when all that was added has been written.
+func (w *replyWriter) flush() error {
+	empty := <-w.spare
+	w.mu.Lock()
+	full := w.pending
+	w.pending = empty
+	w.mu.Unlock()
+	reusable := full[:0]
+	if cap(reusable) > 2*fullSize { // or each stream would keep the memory of its largest burst
+		reusable = nil
+	}
+	defer func() { w.spare <- reusable }()
+	if len(full) == 0 {
+		return nil
+	}
+	if err := w.conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return err
+	}
+	_, err := w.conn.Write(full)
+	return err
+}

@@ -1,0 +1,59 @@
+// Package drain lets a node's Close wait for the streams of contrib/httpapi. Their connections are
+// hijacked, so http.Server.Shutdown doesn't wait for them. A program would exit after Close, with
+// calls that it has charged but not answered.
+package drain
+
+import (
+	"context"
+	"sync"
+)
+
+// Group holds the streams of one node. The zero value is empty, and a Group is safe for concurrent use.
+//
+// A node embeds a Group. A Group therefore has no exported methods: they would become methods of the
+// node.
+type Group struct {
+	mu       sync.Mutex
+	isClosed bool
+	stops    map[*context.CancelFunc]bool
+	members  sync.WaitGroup
+}
+
+// Holder is a type that embeds a Group.
+type Holder interface{ group() *Group }
+
+func (g *Group) group() *Group { return g }
+
+// Join adds a member to the group of h, unless that is closed. Close calls stop, which must not block,
+// and waits until the member has called leave.
+func Join(h Holder, stop context.CancelFunc) (leave func(), ok bool) {
+	g := h.group()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isClosed {
+		return nil, false
+	}
+	if g.stops == nil {
+		g.stops = map[*context.CancelFunc]bool{}
+	}
+	g.stops[&stop] = true
+	g.members.Add(1)
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.stops, &stop)
+		g.members.Done()
+	}, true
+}
+
+// Close stops the members of the group of h, and waits for them.
+func Close(h Holder) {
+	g := h.group()
+	g.mu.Lock()
+	g.isClosed = true
+	for stop := range g.stops {
+		(*stop)()
+	}
+	g.mu.Unlock()
+	g.members.Wait()
+}
