@@ -17,10 +17,17 @@ import (
 // release. That also takes the same keys from the secret, the same partitions, and the same names
 // of files.
 func TestGoldenSnapshot(t *testing.T) {
-	saved := golden.Path(t, "snapshot.v1", func(dir string) error {
-		synctest.Test(t, func(t *testing.T) { saveSnapshot(sim.New(t), dir) })
-		return nil
-	})
+	for commit, name := range map[string]string{"a96a0d67": "snapshot.v1", "44c37e00": "snapshot.44c37e00"} {
+		t.Run("written by "+commit, func(t *testing.T) {
+			checkSnapshot(t, golden.Path(t, name, func(dir string) error {
+				synctest.Test(t, func(t *testing.T) { saveSnapshot(sim.New(t), dir) })
+				return nil
+			}))
+		})
+	}
+}
+
+func checkSnapshot(t *testing.T, saved string) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(saved)); err != nil {
 		t.Fatal(err)
