@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/test/processes/earlier"
 )
 
-// One of three replicas runs an earlier commit, which adds nothing up. Whichever side it is on, no
+// One of three replicas runs an earlier commit. Whichever side it is on, no
 // key loses its larger count, and none gets more than the sum.
 func TestSplitBesideEarlierCommit(t *testing.T) {
 	program := earlier.Test(t, "testdata/earlier_test.go")
