@@ -3,6 +3,7 @@ package bucket
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,12 +11,30 @@ import (
 	"github.com/shoal-dev/shoal/internal/shorten"
 )
 
-// problems explains each wrong field of the limit, with a remedy. Package limit decides whether a
+// problems explains what is wrong with the limit, with a remedy. Package limit decides whether a
 // limit is valid, but its errors are for programmers.
-func (l Limit) problems() (problems []string) {
-	if _, err := limit.New(l.spec()); err == nil && !l.isWindowWithBurst() && !l.hasShortPeriod() {
+func (l Limit) problems() []string {
+	if l.isValid() {
 		return nil
 	}
+	if problems := l.fieldProblems(); problems != nil {
+		return problems
+	}
+	similar, reasons := l.nearestValid()
+	if !similar.isValid() {
+		reasons = append(reasons, fmt.Sprintf("%s with a capacity of %d needs more than 146 years to become full", l.appendRate(nil), l.Capacity()))
+		return []string{strings.Join(reasons, "; ") + "; write a shorter period or a smaller burst"}
+	}
+	return []string{strings.Join(reasons, "; ") + "; write " + strings.Replace(similar.text(), " per 1 ", "/", 1)}
+}
+
+func (l Limit) isValid() bool {
+	_, err := limit.New(l.spec())
+	return err == nil && !l.isWindowWithBurst() && !l.hasShortPeriod()
+}
+
+// fieldProblems explains the mistakes that the parser lets no text make, so it names Go's fields.
+func (l Limit) fieldProblems() (problems []string) {
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
 			problems = append(problems, fmt.Sprintf(format, args...))
@@ -29,22 +48,61 @@ func (l Limit) problems() (problems []string) {
 	}
 	check(!l.hasShortPeriod(), "field Per is %v; it must be at least %v, and needs a unit, as in 60 * time.Second", l.Per, minPeriod)
 	check(l.Burst >= 0, "field Burst is %d; it must be at least 1, or 0 for Count", l.Burst)
-	check(l.Burst <= 0 || l.Burst == l.Count || l.Algorithm.isBucket(), "field Burst is %d; a %v window has no separate burst, so set it to 0", l.Burst, l.Algorithm)
-	check(l.Count <= math.MaxUint32 || l.Algorithm != SlidingWindow, "field Count is %d; a SlidingWindow can count only up to %d", l.Count, uint32(math.MaxUint32))
-	check(l.Count <= 1024 || l.Algorithm != SlidingLog, "field Count is %d; a SlidingLog remembers at most 1024 tokens, so choose a SlidingWindow", l.Count)
-	check(!l.Aligned || l.Algorithm == FixedWindow || l.Algorithm == SlidingWindow, "field Aligned is set; only a FixedWindow or SlidingWindow has windows to align")
-	if l.Calendar {
-		check(l.Algorithm == FixedWindow, "field Calendar is set; only a FixedWindow follows the calendar")
-		check(!l.Aligned, "fields Aligned and Calendar are both set; choose one")
-		check(l.Per == Day || l.Per == Week || l.Per == Month || l.Per == year, "field Per is %v; a limit with Calendar needs Day, Week, Month or 12 * Month", l.Per)
-		check(isZone(l.Zone), "field Zone %q is not a known time zone; use an IANA name such as Europe/Berlin, and install tzdata or import time/tzdata", shorten.To(l.Zone, 64))
-	}
-	check(l.FirstDay >= 0 && l.FirstDay <= 31, "field FirstDay is %d; it must be a day of the month, 1 to 31", l.FirstDay)
-	check(l.FirstDay == 0 || l.Calendar && l.Per == Month, "field FirstDay is set; only a limit with Calendar and a Per of Month has a first day, as in 10/month calendar from 17")
-	check(l.Calendar || l.Zone == "", "field Zone is %q; only a limit with Calendar has a time zone", shorten.To(l.Zone, 64))
-	check(len(problems) > 0 || l.Algorithm.isBucket(), "field Per is %v; the longest window lasts 73 years", l.Per)
-	check(len(problems) > 0, "%s with a capacity of %d needs more than 146 years to become full; lower Per or Burst", l.appendRate(nil), l.Capacity())
+	check(l.FirstDay >= 0, "field FirstDay is %d; it must be a day of the month, 1 to 31", l.FirstDay)
+	check(isZone(l.Zone), "field Zone %q is not a known time zone; use an IANA name such as Europe/Berlin, and install tzdata or import time/tzdata", shorten.To(l.Zone, 64))
 	return problems
+}
+
+// nearestValid returns the limit that was probably meant, and the reason for each difference, in the
+// words of a rule's text. The result is still invalid if its bucket refills too slowly.
+func (l Limit) nearestValid() (_ Limit, reasons []string) {
+	has := func(isMistake bool, reason string) bool {
+		if isMistake {
+			reasons = append(reasons, reason)
+		}
+		return isMistake
+	}
+	isCalendarUnit := slices.Contains([]time.Duration{Day, Week, Month, year}, l.Per)
+	if has(l.Calendar && !isCalendarUnit, "the calendar has only day, week, month and year") {
+		l.Calendar = false
+	}
+	if has(l.Zone != "" && !isCalendarUnit, "only a day, week, month or year of the calendar has a time zone") {
+		l.Zone = ""
+	}
+	if has(l.FirstDay != 0 && l.Per != Month, "only a month of the calendar has a first day") {
+		l.FirstDay = 0
+	}
+	if has(l.FirstDay > 31, "a month has at most 31 days") {
+		l.FirstDay = 31
+	}
+	if has(!l.Calendar && (l.FirstDay != 0 || l.Zone != ""), "a first day or a time zone needs the calendar") {
+		l.Calendar, l.Algorithm = true, FixedWindow
+	}
+	if has(l.Calendar && l.Algorithm != FixedWindow, "only a fixed window follows the calendar") {
+		l.Algorithm = FixedWindow
+	}
+	if has(l.Calendar && l.Aligned, "the calendar aligns its windows itself") {
+		l.Aligned = false
+	}
+	if has(l.Algorithm == SlidingLog && l.Count > 1024, "a log remembers at most 1024 tokens") {
+		l.Algorithm = SlidingWindow
+	}
+	if has(l.Algorithm == SlidingWindow && l.Count > math.MaxUint32, "a sliding window counts only up to 4294967295") {
+		l.Algorithm = FixedWindow
+	}
+	if has(l.Aligned && l.Algorithm != FixedWindow && l.Algorithm != SlidingWindow, "only a fixed or a sliding window can be aligned") {
+		l.Algorithm = FixedWindow
+	}
+	if l.Algorithm.isBucket() {
+		return l, reasons
+	}
+	if has(l.Capacity() != l.Count, "a window or a log has no separate burst") {
+		l.Burst = 0
+	}
+	if has(!l.isValid(), "the longest window lasts 73 years") {
+		l.Per = 73 * year
+	}
+	return l, reasons
 }
 
 // isWindowWithBurst reports whether l is a window whose capacity exceeds its Count. Users can't

@@ -87,7 +87,7 @@ func TestParseLimitsErrors(t *testing.T) {
 		problem string
 	}{
 		{"", 0, count + ", not the end"}, {"   ", 3, count}, {"minute", 0, count + `, not "minute"`}, {"-1/minute", 0, count},
-		{"1/second,", 9, count}, {"1/second;;2/minute", 9, count}, {",1/second", 0, count}, {"login: 5/second", 0, "pass the rule's name"},
+		{"1/second,", 9, count}, {"1/second;;2/minute", 9, count}, {",1/second", 0, count}, {"login: 5/second", 0, "leave out the rule's name"},
 		{"10", 2, slash}, {"10 ", 3, slash}, {"1.5/minute", 1, slash}, {"10 minute", 3, slash}, {"1 000/minute", 2, slash}, {"10\xa0/minute", 2, slash},
 		{"10/", 3, unit + ", not the end"}, {"1//second", 2, unit}, {"1 per per second", 6, unit}, {"1/-2 second", 2, unit},
 		{"1/2 2 second", 4, unit}, {"1/2.5 second", 3, unit}, {"1/ſecond", 2, unit}, {"1/fortnight", 2, unit + `, not "fortnight"`}, {"5/-1s", 2, unit},
@@ -101,7 +101,7 @@ func TestParseLimitsErrors(t *testing.T) {
 
 		{"1/second 2/minute", 9, `write a semicolon before "2/minute"`}, {"5/second penalty 20/hour", 9, `write a semicolon before "penalty"`},
 		{"10/minute;", 10, "remove any extra separator"}, {"10/minute, burst 20", 11, "; burst must follow the unit, without a separator"}, {"10/minute; Fixed", 11, "Fixed must follow the unit"},
-		{"concurrent 2", 0, "as in 2 concurrent"}, {"5/second; penalty 20/hour", 10, "only ParseRule reads penalty"},
+		{"concurrent 2", 0, "as in 2 concurrent"}, {"5/second; penalty 20/hour", 10, "leave out the penalty"},
 		{"1/second/minute", 8, words}, {"1/second:", 8, words}, {"10/second bust 20", 10, words}, {"10/second fixed leaky", 16, words},
 		{"5/second concurrent", 9, words}, {"10/second burst", 15, "a number above 0 after burst, not the end"}, {"10/second burst 0", 16, "a number above 0"}, {"2 concurrent burst 3", 13, "unexpected"}, {"2 concurrently", 12, "unexpected"},
 		{"10/month calendar from", 22, "a day of the month after from, 1 to 31, not the end"}, {"10/month calendar from may", 23, "a day of the month after from"},

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"io"
 	"math"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +32,7 @@ func drawAnyLimit(t *rapid.T) bucket.Limit {
 	}
 }
 
-// A limit is valid and has a text that means the same, or the error names a field.
+// A limit is valid and has a text that means the same, or the error explains it.
 func TestLimitsAreValidOrExplained(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := drawAnyLimit(t)
@@ -58,6 +59,36 @@ func TestLimitsAreValidOrExplained(t *testing.T) {
 			t.Fatalf("%+v and %+v decide differently", limit, again)
 		}
 	})
+}
+
+// Whoever has typed a rule may not know Go. So an error about a text has none of Go's names, and a
+// limit that it suggests is valid.
+func TestErrorsAboutTextsSayWhatToType(t *testing.T) {
+	goName, suggestion := regexp.MustCompile(`field |\b[A-Z][a-z]+`), regexp.MustCompile(`limit 1: .+; write (\d.*)`)
+	for _, count := range []string{"0", "5", "2000", "5000000000"} {
+		for _, period := range []string{"/minute", "/7h", "/day", "/month", "/200 years", " concurrent"} {
+			for _, algorithm := range []string{"", " token", " leaky", " fixed", " sliding", " log"} {
+				for _, rest := range []string{
+					"", " burst 3", " burst 9", " aligned", " calendar", " calendar aligned", " from 17", " calendar from 32", " in UTC",
+					" aligned burst 9 from 40 in UTC", "; penalty 0/hour", "; slack 1", "; daily: 1/day", "; ü = 1/day",
+				} {
+					text := count + period + algorithm + rest
+					_, err := bucket.ParseRule("r", text)
+					if err == nil {
+						continue
+					}
+					if goName.MatchString(err.Error()) {
+						t.Errorf("ParseRule(%q) = %v, want none of Go's names", text, err)
+					}
+					if match := suggestion.FindStringSubmatch(err.Error()); match != nil {
+						if _, again := bucket.ParseRule("r", match[1]); again != nil {
+							t.Errorf("ParseRule(%q) = %v, but that gives %v", text, err, again)
+						}
+					}
+				}
+			}
+		}
+	}
 }
 
 func TestLimitText(t *testing.T) {

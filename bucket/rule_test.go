@@ -35,7 +35,7 @@ func TestNewRuleErrors(t *testing.T) {
 		"no limit":                 {"r", nil, []string{"0 limits; a rule must have 1 to 8"}},
 		"nine limits":              {"r", slices.Repeat([]bucket.Limit{good}, 9), []string{"9 limits; a rule must have 1 to 8"}},
 		"a name twice":             {"r", []bucket.Limit{good, named("x"), good, named("x")}, []string{`limits 2 and 4 are both named "x"`}},
-		"names for no HTTP header": {"r", []bucket.Limit{named("a\nb"), named("ü"), named(long[:65])}, []string{"limit 1: field Name", "limit 2: field Name", "limit 3: field Name"}},
+		"names for no HTTP header": {"r", []bucket.Limit{named("a\nb"), named("ü"), named(long[:65])}, []string{"limit 1: the name", "limit 2: the name", "limit 3: the name"}},
 		"buckets that are too slow": {"r", []bucket.Limit{burst(1, 0, 1<<62+1), burst(2, 4, 1<<61+1), burst(1, math.MaxInt64, 1e6)},
 			[]string{"limit 1: 1 per ", "limit 2: 2 per", "limit 3: 1 per 1ms with a capacity of 9223372036854775807 needs more than 146 years"}},
 		"periods without a unit": {"r", []bucket.Limit{{Count: 5, Per: 60}, {Count: 5, Per: time.Millisecond - 1, Algorithm: bucket.FixedWindow}},
@@ -45,14 +45,14 @@ func TestNewRuleErrors(t *testing.T) {
 			{Algorithm: bucket.SlidingWindow, Count: 1 << 32, Per: time.Hour},
 			{Algorithm: bucket.SlidingLog, Count: 1025, Per: time.Hour},
 			{Count: 5, Per: time.Hour, Aligned: true},
-		}, []string{"limit 1: field Burst is 6; a fixed window has no separate burst, so set it to 0", "limit 2: field Count is 4294967296", "limit 3: field Count is 1025", "limit 4: field Aligned is set"}},
+		}, []string{"limit 1: a window or a log has no separate burst; write 5/hour fixed", "limit 2: a sliding window counts only", "limit 3: a log remembers", "limit 4: only a fixed or a sliding window can be aligned"}},
 		"calendars": {"r", []bucket.Limit{
 			{Algorithm: bucket.SlidingWindow, Count: 5, Per: 2 * bucket.Day, Calendar: true, Aligned: true, Zone: "Nowhere"},
 			{Algorithm: bucket.FixedWindow, Count: 5, Per: bucket.Day, Zone: "UTC"},
-		}, []string{"limit 1: field Calendar is set", "fields Aligned and Calendar are both set", "field Per is 48h0m0s", `field Zone "Nowhere"`, `limit 2: field Zone is "UTC"`}},
-		"concurrent and more": {"r", []bucket.Limit{{Algorithm: bucket.Concurrent, Count: 1, Per: 1}, good}, []string{"limit 1: a Concurrent limit has no period", "limit 1: field Algorithm is Concurrent, which must be the only limit"}},
+		}, []string{`limit 1: field Zone "Nowhere"`, "limit 2: a first day or a time zone needs the calendar; write 5/day calendar in UTC"}},
+		"concurrent and more": {"r", []bucket.Limit{{Algorithm: bucket.Concurrent, Count: 1, Per: 1}, good}, []string{"limit 1: a Concurrent limit has no period", "limit 1: a concurrent limit must be the only limit"}},
 		"everything at once": {"", []bucket.Limit{{Name: "\t", Algorithm: 9, Count: -1, Per: -1, Burst: -1}, named("x"), named("x")},
-			[]string{"name is empty", "limit 1:", "Algorithm is 9", "Count is -1", "Per is -1ns", "Burst is -1", `Name "\t"`, `limits 2 and 3 are both named "x"`, "failure policy 7", "unknown mode 8; choose enforce, shadow or off", "limit 4: field Count is 0; a penalty"}},
+			[]string{"name is empty", "limit 1:", "Algorithm is 9", "Count is -1", "Per is -1ns", "Burst is -1", `name "\t"`, `limits 2 and 3 are both named "x"`, "failure policy 7", "unknown mode 8; choose enforce, shadow or off", "limit 4: a penalty"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var opts []bucket.RuleOption

@@ -42,7 +42,7 @@ func (r *Rule) checkSlack() (errs []error) {
 		}
 	}
 	if r.numPenalties > 0 {
-		errs = append(errs, errors.New("a rule with a penalty can't have slack: a replica that doesn't ask the owner would admit a key during its penalty"))
+		errs = append(errs, errors.New("a rule with a penalty can't have slack: a replica that doesn't ask the owner would admit a key during its penalty; remove one of the two"))
 	}
 	if most := r.Capacity() / 2; len(errs) == 0 && r.slack > most {
 		errs = append(errs, fmt.Errorf("slack %d is more than half of the smallest burst, so a debt could outlast the refill; it must be at most %d", r.slack, most))
@@ -54,11 +54,11 @@ func (r *Rule) checkSlack() (errs []error) {
 func whyNoSlack(a Algorithm) string {
 	switch a {
 	case SlidingLog:
-		return "a sliding log can't have a debt, so late charges would be lost; use a token bucket or a sliding window"
+		return "a sliding log can't have a debt, so late charges would be lost; write sliding in place of log, or remove the slack"
 	case LeakyBucket:
-		return "only the owner can give a request its turn in a queue; use a token bucket"
+		return "only the owner can give a request its turn in a queue; remove leaky or the slack"
 	case Concurrent:
-		return "only the owner counts running requests"
+		return "only the owner counts running requests; remove the slack"
 	}
 	return ""
 }
