@@ -45,11 +45,15 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 	if s.name == "" && change.Mode == bucket.Enforce {
 		return p, errors.New("mode: the kill switch must be off or shadow; to restore each rule's own mode, end that override")
 	}
+	o := cluster.OverrideInfo{Change: change.String(), By: operator}
+	if s.name == "" && form.Has(askedField) {
+		o.ID = form.Get(idField)
+	}
 	question := fmt.Sprintf("Switch %s to mode %v", s.description, change.Mode)
 	if s.name == "" {
 		question = fmt.Sprintf("Use the kill switch in mode %v and let ALL clients in, even blocked ones,", change.Mode)
 	}
-	return a.proposeOverride(ctx, form, question, s, cluster.OverrideInfo{Change: change.String(), By: operator})
+	return a.proposeOverride(ctx, form, question, s, o)
 }
 
 // block denies a key under all plans of a rule.
@@ -66,8 +70,7 @@ func (a *admin) block(ctx context.Context, form url.Values, operator string) (pr
 }
 
 // proposeOverride fills in o from the form and the scope, and returns a proposal to create that
-// override. question is the start of the confirmation prompt, to which propose appends " until
-// <date>?".
+// override. question is the start of the confirmation prompt, to which it appends the end time.
 func (a *admin) proposeOverride(ctx context.Context, form url.Values, question string, s scope, o cluster.OverrideInfo) (p proposal, err error) {
 	o.Rule, o.Digest, o.Note = s.name, s.digest, a.noteOf(ctx, form, s)
 	if o.Until, err = parseUntil(form.Get("until"), askedAt(form)); err != nil {
@@ -80,8 +83,10 @@ func (a *admin) proposeOverride(ctx context.Context, form url.Values, question s
 	before := a.rulesInForce(s)
 	p.Question = fmt.Sprintf("%s until %s?", question, formatDate(o.Until))
 	p.Effects = s.describeEffects(changeOf(o), before, a.predictRules(s, o))
+	var replaced []string
 	for _, earlier := range a.node.Overrides() {
 		if replaces(o, earlier) {
+			replaced = append(replaced, "This has ended: "+overrideSummary(earlier)+".")
 			p.Effects = append(p.Effects, "This ends: "+overrideSummary(earlier)+".")
 		} else if masks(o, earlier) {
 			p.Effects = append(p.Effects, "Afterwards this applies again, unless you end it: "+overrideSummary(earlier)+".")
@@ -103,20 +108,16 @@ func (a *admin) proposeOverride(ctx context.Context, form url.Values, question s
 	}
 	p.record = auditRecord{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.run = func() (result, error) {
-		earlier := a.node.Overrides()
 		created, err := a.node.Override(ctx, cluster.Override{
 			Rule: o.Rule, Key: s.key, AllKeys: form.Get(allField) == allKeys, AllRules: form.Get(allField) == allRules,
-			Change: o.Change, Block: o.Block, Until: o.Until, By: o.By, Note: o.Note,
+			Change: o.Change, Block: o.Block, Until: o.Until, By: o.By, Note: o.Note, ID: o.ID,
 		})
 		if err != nil {
 			return result{}, err
 		}
 		after := a.rulesInForce(s)
 		done := a.successResult(fmt.Sprintf("%s: %s until %s", cmp.Or(o.Rule, "Kill switch"), formatOverride(o), formatDate(o.Until)), created.Replicas)
-		done.ID, done.Effects = created.ID, s.describeEffects(changeOf(o), before, after)
-		for _, replaced := range a.overridesEndedSince(earlier) {
-			done.Effects = append(done.Effects, "This has ended: "+overrideSummary(replaced)+".")
-		}
+		done.ID, done.Effects = created.ID, append(s.describeEffects(changeOf(o), before, after), replaced...)
 		if o.Rule == "" {
 			done.Done += " " + killSwitchCaveat
 		}
@@ -127,12 +128,10 @@ func (a *admin) proposeOverride(ctx context.Context, form url.Values, question s
 
 // endOverride ends an override early.
 func (a *admin) endOverride(ctx context.Context, form url.Values, operator string) (proposal, error) {
-	all := a.node.Overrides()
-	i := slices.IndexFunc(all, func(o cluster.OverrideInfo) bool { return o.ID == form.Get("id") })
-	if i < 0 {
-		return proposal{}, notFoundError(fmt.Sprintf("no override has the id %q", form.Get("id")))
+	o, isKnown := a.overrideWithID(form.Get(idField))
+	if !isKnown {
+		return proposal{}, notFoundError(fmt.Sprintf("no override has the id %q", form.Get(idField)))
 	}
-	o := all[i]
 	success := "The override has ended"
 	if !o.Ended.IsZero() {
 		if reason := a.whyStillInForce(o); reason != "" {
@@ -147,31 +146,24 @@ func (a *admin) endOverride(ctx context.Context, form url.Values, operator strin
 		record:   auditRecord{rule: o.Rule, digest: o.Digest, change: o.Change, endedNote: o.Note},
 		run: func() (result, error) {
 			before := a.rulesInForce(s)
-			replicas, err := a.endWithTwins(ctx, o, signature(operator, form))
+			ended, err := a.node.EndOverride(ctx, o.ID, signature(operator, form))
 			if err != nil {
 				return result{}, err
 			}
-			done := a.successResult(success, replicas)
+			done := a.successResult(success, ended.Replicas)
 			done.ID, done.Effects = o.ID, s.describeEffects(bucket.Change{}, before, a.rulesInForce(s))
 			return done.withCaveat(a.whyStillInForce(o)), nil
 		},
 	}, nil
 }
 
-// endWithTwins ends an override, and returns the number of replicas that know of the end. It also ends
-// the overrides that are equal to it. They arise if the kill switch is confirmed at two replicas,
-// before either has heard from the other.
-func (a *admin) endWithTwins(ctx context.Context, o cluster.OverrideInfo, by string) (replicas int, err error) {
-	for _, other := range a.node.Overrides() {
-		isTwin := other.Rule == "" && o.Rule == "" && other.Change == o.Change && other.Until.Equal(o.Until)
-		if isTwin && other.ID != o.ID && other.Ended.IsZero() {
-			if _, err := a.node.EndOverride(ctx, other.ID, by); err != nil {
-				return 0, err
-			}
+func (a *admin) overrideWithID(id string) (_ cluster.OverrideInfo, isKnown bool) {
+	for _, o := range a.node.Overrides() {
+		if o.ID == id {
+			return o, true
 		}
 	}
-	ended, err := a.node.EndOverride(ctx, o.ID, by)
-	return ended.Replicas, err
+	return cluster.OverrideInfo{}, false
 }
 
 // whyStillInForce names the newest override in force that does the job of an ended one, or returns
@@ -183,14 +175,4 @@ func (a *admin) whyStillInForce(ended cluster.OverrideInfo) string {
 		}
 	}
 	return ""
-}
-
-// overridesEndedSince returns the overrides that were in force in the earlier list and have ended
-// since.
-func (a *admin) overridesEndedSince(earlier []cluster.OverrideInfo) []cluster.OverrideInfo {
-	wasInForce := map[string]bool{}
-	for _, o := range earlier {
-		wasInForce[o.ID] = o.Ended.IsZero()
-	}
-	return slices.DeleteFunc(a.node.Overrides(), func(o cluster.OverrideInfo) bool { return o.Ended.IsZero() || !wasInForce[o.ID] })
 }

@@ -2,33 +2,33 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"time"
 )
 
-// This file asks a browser's question, and handles its two buttons.
+// This file asks a browser's question, and handles its two buttons. The question's ticket decides
+// which click counts.
 
 // ask returns the view that asks whether to run an action.
 func (a *admin) ask(ctx context.Context, v view) view {
-	if !v.isUrgent() {
-		var err error
-		if v.Ticket, err = a.tickets.issue(ctx); err != nil {
-			return v.withResult(errorResult(err))
-		}
+	var err error
+	if v.Ticket, err = a.tickets.issue(ctx); err != nil && !v.isUrgent() {
+		return v.withResult(errorResult(err))
 	}
 	v.IsQuestion = true
 	v.Form.Set(askedField, time.Now().UTC().Format(time.RFC3339Nano))
+	if v.isKillSwitch() {
+		v.Form.Set(idField, fmt.Sprintf("%016x", rand.Uint64()))
+	}
 	return v
 }
 
 // question returns the proposal that a question asks about. If the action is invalid, or the
 // operator has come back to a question that is already answered, the view says that instead.
 func (a *admin) question(r *http.Request, v view) (view, proposal) {
-	if v.isUrgent() {
-		if report, wasRun := a.reportUrgent(v); wasRun {
-			return report, proposal{}
-		}
-	} else if o := a.tickets.read(r.Context(), v.Ticket); o != open {
+	if o := a.despiteDoubt(v, a.tickets.read(r.Context(), v.Ticket)); o != open {
 		return v.withOutcome(o), proposal{}
 	}
 	p, err := a.propose(r.Context(), r, v)
@@ -40,14 +40,8 @@ func (a *admin) question(r *http.Request, v view) (view, proposal) {
 
 // confirm runs an action, unless its question is already answered.
 func (a *admin) confirm(ctx context.Context, r *http.Request, v view) view {
-	if v.isUrgent() {
-		if report, wasRun := a.reportUrgent(v); wasRun {
-			return report
-		}
-		return v.withResult(a.run(ctx, r, v, nil).result)
-	}
 	ticket := v.Form.Get(confirmedField)
-	if o := a.tickets.claim(ctx, ticket); o != open {
+	if o := a.despiteDoubt(v, a.tickets.claim(ctx, ticket)); o != open {
 		return v.withOutcome(o)
 	}
 	run := a.run(ctx, r, v, nil)
@@ -57,12 +51,6 @@ func (a *admin) confirm(ctx context.Context, r *http.Request, v view) view {
 
 // cancel withdraws a question, unless it is already answered.
 func (a *admin) cancel(ctx context.Context, v view) view {
-	if v.isUrgent() {
-		if report, wasRun := a.reportUrgent(v); wasRun {
-			return report
-		}
-		return v.withMessage("plain", "Canceled. As far as this replica knows, nothing has changed.").asDraft()
-	}
 	ticket := v.Form.Get(canceledField)
 	o := a.tickets.claim(ctx, ticket)
 	if o == open {
@@ -90,31 +78,20 @@ func (v view) withOutcome(o outcome) view {
 	return v.withMessage("bad", "Shoal can't tell whether this was already confirmed, so it has done nothing now. A replica doesn't answer, or the question has expired."+howToFindOut).asDraft()
 }
 
-// isUrgent reports whether an action is the kill switch or the end of an override. These must work
-// while no other replica answers, so they do without the ledger. They can be repeated safely: an
-// override ends once, and a repeated kill switch has the same end as the first.
-func (v view) isUrgent() bool {
-	return v.Action == "end" || v.Action == "mode" && v.Form.Get(allField) == allRules
-}
+func (v view) isKillSwitch() bool { return v.Action == "mode" && v.Form.Get(allField) == allRules }
 
-// reportUrgent looks for the effect of an urgent action in this replica's overrides. If it finds
-// that, it returns a view that says so.
-func (a *admin) reportUrgent(v view) (report view, wasRun bool) {
-	until, _ := parseUntil(v.Form.Get("until"), askedAt(v.Form))
-	for _, o := range a.node.Overrides() {
-		isEnd := v.Action == "end" && o.ID == v.Form.Get("id") && !o.Ended.IsZero()
-		isSwitch := v.Action == "mode" && o.Rule == "" && o.Until.Equal(until) && changeOf(o).Mode.String() == v.Form.Get("mode")
-		switch {
-		case isSwitch && o.Ended.IsZero():
-			return v.withMessage("plain", "This was already confirmed, and the kill switch is in force."), true
-		case isSwitch:
-			return v.withMessage("plain", "This was already confirmed, and that use of the kill switch has ended since."), true
-		case isEnd:
-			if reason := a.whyStillInForce(o); reason != "" {
-				return v.withMessage("bad", "This override has already ended, but "+reason), true
-			}
-			return v.withMessage("plain", "This override has already ended."), true
-		}
+// isUrgent reports whether an action must work while no other replica answers. Such an action names
+// its override by ID, so a second run changes nothing.
+func (v view) isUrgent() bool { return v.Action == "end" || v.isKillSwitch() }
+
+// despiteDoubt returns the outcome o of a ticket. If that is in doubt, an urgent action is open, unless
+// this replica already has its kill switch.
+func (a *admin) despiteDoubt(v view, o outcome) outcome {
+	if isInDoubt := o == unknown || o == claimed; !isInDoubt || !v.isUrgent() {
+		return o
 	}
-	return v, false
+	if _, isKnown := a.overrideWithID(v.Form.Get(idField)); isKnown && v.isKillSwitch() {
+		return done
+	}
+	return open
 }

@@ -72,6 +72,24 @@ func TestEachActionTakesEffectOnce(t *testing.T) {
 	}
 }
 
+// Back and Confirm after Cancel changes nothing, even for the actions that need no other replica.
+func TestCanceledUrgentActionStaysCanceled(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.ask("POST", "/block", form("rule", "api", "key", "acme", "until", "1h"))
+		before := s.state()
+		for path, f := range map[string]url.Values{"/mode": form("all", "rules", "mode", "off", "until", "1h"), "/end": form("id", s.lastOverride().ID)} {
+			question := s.submit(path, f)
+			page := s.send("GET", question, nil)
+			s.wantResult(s.browse(path, press(page, "canceled")), "plain", "Canceled. Nothing has changed.")
+			s.wantResult(s.send("GET", question, nil), "plain", "Canceled.")
+			s.wantResult(s.browse(path, press(page, "confirmed")), "plain", "Canceled.")
+		}
+		if after := s.state(); after != before {
+			s.Errorf("the state has changed from %s to %s", before, after)
+		}
+	})
+}
+
 func TestQuestionThatCanNoLongerBeConfirmed(t *testing.T) {
 	give := form("rule", "api@free", "key", "acme", "tokens", "100")
 	for name, tt := range map[string]struct {
@@ -170,7 +188,7 @@ func TestViewWithoutALink(t *testing.T) {
 	}
 }
 
-// pagesOf returns the pages of all replicas. The first of their rules is a quota.
+// pagesOf returns the pages of all replicas. The first of their rules is a quota, and the second has slots.
 func pagesOf(c *sim.Cluster) (pages []*server) {
 	for _, r := range c.Replicas {
 		pages = append(pages, pageOf(c, r))
@@ -179,7 +197,7 @@ func pagesOf(c *sim.Cluster) (pages []*server) {
 }
 
 func pageOf(c *sim.Cluster, r *sim.Replica) *server {
-	rules := []*bucket.Rule{bucket.MustRule("quota", "1000/month calendar")}
+	rules := []*bucket.Rule{bucket.MustRule("quota", "1000/month calendar"), bucket.MustRule("exports", "2 concurrent")}
 	s := serverOn(c.T, r.Node, admin.Options{Rules: func() []*bucket.Rule { return rules }})
 	s.rules = rules
 	return s
@@ -246,11 +264,17 @@ func TestActionsWhileAllOtherReplicasAreFrozen(t *testing.T) {
 		c.Replicas[2].Pause()
 		s.wantResult(s.browse("/block", block), "bad", "can't tell")
 
+		start := time.Now()
 		killSwitch := press(s.browse("/mode", form("all", "rules", "mode", "off", "until", "1h")), "confirmed")
 		s.wantResult(s.browse("/mode", killSwitch), "warn", "Kill switch: all keys have mode off")
-		s.wantResult(s.browse("/mode", killSwitch), "plain", "the kill switch is in force")
+		if took := time.Since(start); took > 5*time.Second {
+			c.Errorf("the kill switch took %v, want at most 5 s", took)
+		}
+		s.wantResult(s.browse("/mode", killSwitch), "warn", "already confirmed")
 		s.wantResult(s.confirm("/end", form("id", s.lastOverride().ID)), "warn", "The override has ended")
-		s.wantResult(s.browse("/mode", killSwitch), "plain", "has ended since")
+		s.wantResult(s.browse("/mode", killSwitch), "warn", "already confirmed")
+		killSwitch.Set("confirmed", "a ticket that is lost")
+		s.wantResult(s.browse("/mode", killSwitch), "plain", "already confirmed")
 		if all := s.node.Overrides(); len(all) != 1 || all[0].Ended.IsZero() {
 			c.Errorf("Overrides() = %v, want one kill switch that has ended", all)
 		}

@@ -26,7 +26,7 @@
 //	GET  /overrides   the overrides in force, and those that have ended in the last week
 //	POST /peek        key, and optionally rule, tokens and limit: the usage and the decision, without a charge
 //	POST /give        rule, key, tokens: gives used tokens back, under each limit of the rule
-//	POST /reset       rule, key: refills the key's buckets
+//	POST /reset       rule, key: refills the key's buckets and ends a ban from Node.Block, or ends its leases
 //	POST /block       rule, key, until: denies the key under all plans of the rule
 //	POST /unblock     rule, key: ends the key's blocks, including one set by Node.Block
 //	POST /limit       rule, limit, until, and key or all=keys: changes the count and the burst of limits
@@ -42,7 +42,8 @@
 // with an unknown or repeated field is refused, and so is a URL with a query string.
 //
 // If customers have limits of their own under a rule, from RuleBy or from the field limit of httpapi,
-// /peek has no Decision, unless [Options.Find] or its own field limit supplies them.
+// /peek reports the limits under which the key was last counted. It has a Decision only if those of
+// the next request are known: from [Options.Find], from its own field limit, or from an override.
 //
 // /give and /reset need the customer's plan, unless [Options.Find] knows it. /end answers 409 if the
 // override has already ended, and another one is in force in its place.

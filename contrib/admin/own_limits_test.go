@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -37,7 +38,7 @@ func serveBy(node *cluster.Node, choose func(tenant string) *bucket.Rule) func(t
 type tenantRules struct{ cache bucket.Cache }
 
 func (db *tenantRules) of(tenant string) *bucket.Rule {
-	rule, _ := db.cache.Rule("tenant", map[string]string{"big": "50/hour fixed", "small": "2/hour fixed", "": "10/hour fixed"}[tenant])
+	rule, _ := db.cache.Rule("tenant", map[string]string{"big": "50/hour fixed", "small": "2/hour fixed", "barred": "0/hour fixed", "": "10/hour fixed"}[tenant])
 	return rule
 }
 
@@ -52,20 +53,24 @@ func TestNoVerdictWithoutTheCustomersLimit(t *testing.T) {
 			c.Fatal("want big to be allowed, and small to be denied")
 		}
 		idle := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: db.listed})
-		for tenant, tt := range map[string]struct{ limit, want string }{"big": {"50/hour fixed", "Allowed for"}, "small": {"2/hour fixed", "Denied: "}} {
+		for tenant, tt := range map[string]struct{ limit, fact, want string }{"big": {"50/hour fixed", "20 of the 50", "Allowed for"}, "small": {"2/hour fixed", "2 of the 2", "Denied: "}} {
 			w := idle.ask("POST", "/peek", form("rule", "tenant", "key", tenant))
-			idle.want(w, "Unknown, because customers may have limits of their own")
+			idle.want(w, tt.fact+" per hour fixed under which it was last counted")
 			idle.wantNot(w, "Decision")
 			idle.want(idle.browse("/peek", form("rule", "tenant", "key", tenant, "limit", tt.limit)), tt.want)
 		}
-		idle.wantResult(idle.confirm("/give", form("rule", "tenant", "key", "big", "tokens", "1")), "warn", "may still be denied")
+		page := idle.browse("/peek", form("key", "big"))
+		idle.want(page, "20 used, 30 left")
+		idle.wantNot(page, "meter bad")
+		idle.want(idle.confirm("/give", form("rule", "tenant", "key", "big", "tokens", "1")), "50 per hour fixed: from 20 used to 19.")
+		idle.want(idle.browse("/peek", form("key", "nosuchcustomer")), "Check for a typo")
 		idle.ask("POST", "/block", form("rule", "tenant", "key", "big", "until", "1h"))
 		idle.want(idle.ask("POST", "/peek", form("rule", "tenant", "key", "big")), "Denied: the key is blocked")
 	})
 }
 
 // The page reads only the buckets of the listed limits, so it can't see a quota that they lack.
-func TestCustomerWithOtherPeriodsIsNotCalledUnused(t *testing.T) {
+func TestCustomerWithOtherPeriodsGetsNoVerdict(t *testing.T) {
 	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
 		var db tenantRules
 		contract := bucket.MustRule("tenant", "100/second; quota = 3/month calendar from 17")
@@ -75,8 +80,8 @@ func TestCustomerWithOtherPeriodsIsNotCalledUnused(t *testing.T) {
 		}
 		idle := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: db.listed})
 		w := idle.browse("/peek", form("key", "acme"))
-		idle.want(w, "Unknown, because")
-		idle.wantNot(w, "Nothing is known about this customer")
+		idle.want(w, "has another period, leaves no usage here")
+		idle.wantNot(w, "Allowed")
 		idle.want(idle.browse("/peek", form("key", "acme", "limit", contract.Text())), "Options.Find")
 	})
 }
@@ -87,7 +92,7 @@ func TestExampleOfAnOwnLimitFitsTheRule(t *testing.T) {
 		s := serverOn(t, newServer(t).node, admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{rule} }})
 		ownlimit.Report(t.Context(), s.node, rule)
 		page := s.browse("/peek", form("key", "acme")).Body.String()
-		_, example, _ := strings.Cut(page, `name="limit" placeholder="such as `)
+		_, example, _ := strings.Cut(page, `name="own" value="" placeholder="such as `)
 		example, _, _ = strings.Cut(example, `"`)
 		s.want(s.browse("/peek", form("key", "acme", "limit", example)), "No usage: ")
 	}
@@ -112,7 +117,7 @@ func TestLimitInACallOfTheAPI(t *testing.T) {
 		take(`{"rule": "quota", "key": "acme", "cost": 1000}`)
 		idle.want(idle.ask("POST", "/peek", acme), "Denied: ")
 		take(`{"rule": "quota", "key": "acme", "limit": "5000/month calendar"}`)
-		idle.want(idle.ask("POST", "/peek", acme), "Unknown, because")
+		idle.want(idle.ask("POST", "/peek", acme), "1,001 of the 5,000 per calendar month under which it was last counted")
 		idle.want(idle.browse("/limit", form("rule", "quota", "all", "keys", "limit", "1200/month calendar", "until", "1h")), "lowers everybody who has more than 1,200")
 	})
 }
@@ -124,7 +129,7 @@ func TestLimitsOfTheLastRequestAndOfFind(t *testing.T) {
 	}})
 	serveBy(s.node, db.of)("big", 20)
 	w := s.browse("/peek", form("field:header X-Tenant", "big"))
-	s.want(w, "going by its last request at this replica, it would be allowed")
+	s.want(w, "20 of the 50 per hour fixed")
 	s.wantNot(w, "verdict bad")
 	s.wantNot(w, "several plans")
 
@@ -134,11 +139,63 @@ func TestLimitsOfTheLastRequestAndOfFind(t *testing.T) {
 	s.wantResult(s.confirm("/limit", form("field:customer", "big", "rule", "tenant", "limit", "60/hour fixed", "until", "1h")), "good", "has 60 per hour")
 }
 
-func TestOverrideSaysWhomItLowers(t *testing.T) {
+// withTenants returns a page beside a service whose tenant big has used 20 tokens.
+func withTenants(t *testing.T) (s *server, serve func(tenant string, requests int) bool) {
 	var db tenantRules
-	s := serverOn(t, newServer(t).node, admin.Options{Rules: db.listed})
-	serve := serveBy(s.node, db.of)
+	s = serverOn(t, newServer(t).node, admin.Options{Rules: db.listed})
+	serve = serveBy(s.node, db.of)
 	serve("big", 20)
+	return s, serve
+}
+
+// rowForm returns the hidden fields of the form in a page's first row that posts to path.
+func rowForm(page *httptest.ResponseRecorder, path string) url.Values {
+	_, row, _ := strings.Cut(page.Body.String(), `class="bucket"`)
+	_, f, _ := strings.Cut(row, `action="`+path+`"`)
+	return hiddenFields(f)
+}
+
+func TestEnteredLimitStays(t *testing.T) {
+	s, _ := withTenants(t)
+	check := rowForm(s.browse("/peek", form("field:header X-Tenant", "big")), "peek")
+	check.Set("own", "5000")
+	page := s.browse("/peek", check)
+	s.want(page, "write the limit as “10 per 1 hour fixed”")
+	s.want(page, `name="own" value="5000" placeholder`)
+	s.want(page, "20 used, 30 left")
+	s.want(s.ask("POST", "/peek", form("key", "big", "limit", "5000")), `"Error":"limit: write the limit as`)
+
+	check.Set("own", "60/hour fixed")
+	give := rowForm(s.browse("/peek", check), "give")
+	give.Set("tokens", "5")
+	s.want(s.browse("/give", give), "60 per hour fixed: from 20 used to 15.")
+	page = s.confirm("/give", give)
+	s.want(page, "15 used, 45 left")
+	s.want(page, "Allowed for a cost of 1.")
+}
+
+func TestLimitOfZeroHasOneRow(t *testing.T) {
+	s, serve := withTenants(t)
+	serve("barred", 2)
+	page := s.browse("/peek", form("key", "barred"))
+	s.want(page, "Its last request at this replica brought 0 per hour fixed.")
+	s.wantNot(page, "Check for a typo")
+	if rows := strings.Count(page.Body.String(), `class="bucket"`); rows != 1 {
+		t.Errorf("the lookup has %d rows, want 1", rows)
+	}
+}
+
+// No middleware reports the limits that a program passes to the node.
+func TestOwnLimitOfADirectCall(t *testing.T) {
+	s := newServer(t)
+	s.use(bucket.MustRule("login", "50/hour; 100/day"), "big", 20)
+	w := s.ask("POST", "/peek", form("rule", "login", "key", "big"))
+	s.want(w, "20 of the 50 per hour and 20 of the 100 per day")
+	s.wantNot(w, "Decision")
+}
+
+func TestOverrideSaysWhomItLowers(t *testing.T) {
+	s, serve := withTenants(t)
 	serve("small", 1)
 	forAll := form("rule", "tenant", "all", "keys", "limit", "12/hour fixed", "until", "1h")
 	for _, w := range []*httptest.ResponseRecorder{s.browse("/limit", forAll), s.ask("POST", "/limit", forAll)} {

@@ -17,7 +17,7 @@ import (
 // question first, and confirms or cancels it. Three laws hold, whichever replica gets a request:
 //
 //   - A confirmation takes effect at most once. If that can't be ensured, it changes nothing; see
-//     ticket.go. The kill switch and the end of an override always work; see confirmation.go.
+//     ticket.go. Only the kill switch and the end of an override always work; see view.isUrgent.
 //   - A repeat reports what the first attempt did, or that this is unknown. Back and reload repeat
 //     nothing, because a POST is answered with a redirect; see link.go.
 //   - No key is readable in a URL, and no response may be stored.
@@ -27,6 +27,7 @@ const (
 	confirmedField = "confirmed"
 	canceledField  = "canceled"
 	askedField     = "asked" // the time of the question, from which a duration counts
+	idField        = "id"    // the override to end, or the one that the kill switch will create
 )
 
 const peekAction = "peek"

@@ -208,7 +208,7 @@ func TestTopKeyUnderAnUnknownRule(t *testing.T) {
 		s.use(tenant, "acme", 8)
 		s.want(s.ask("GET", "/", nil), `<span class="tag warn">80 %</span><span class="note">8 of 10 per calendar day`)
 		s.wantEffects(s.ask("POST", "/limit", form("rule", "tenant", "exact", "acme", "limit", "20/day calendar", "until", "1h")),
-			"tenant: from 10 per calendar day to 20 per calendar day; 100 per second stays.")
+			"tenant, as far as the page knows: from 10 per calendar day to 20 per calendar day; 100 per second stays.")
 		s.want(s.ask("GET", "/", nil), `<span class="tag good">40 %</span>`)
 	})
 }
@@ -224,6 +224,29 @@ func TestUnblockEndsBothKindsOfBlocks(t *testing.T) {
 			s.Errorf("still blocked after %s", w.Body)
 		}
 	})
+}
+
+func TestResetSaysWhichBlocksEnd(t *testing.T) {
+	const ends, stays, mayEnd = "The service has banned this key for another 2 h. The reset ends that ban.", "This stays, until you unblock the key", "If the service has also banned"
+	for block, want := range map[string][]string{"": {ends}, "1h": {ends, stays}, "3h": {stays, mayEnd}} {
+		withPlans(t, func(s *server) {
+			eve := form("rule", "api@free", "key", "eve", "until", block)
+			s.take("eve")
+			s.wantNot(s.browse("/reset", eve), "banned")
+			s.ask("POST", "/block", eve) // refused without an end
+			if err := s.node.Block(s.Context(), s.rules[0], "eve", 2*time.Hour); err != nil {
+				s.Fatal(err)
+			}
+			question, result := s.browse("/reset", eve), s.confirm("/reset", eve)
+			for _, text := range want {
+				s.want(question, text)
+				s.want(result, text)
+			}
+			if got := s.take("eve").Allowed; got != (block == "") {
+				s.Errorf("with a block of %q, take() after the reset is allowed: %t", block, got)
+			}
+		})
+	}
 }
 
 // A grant for an hour ends the one for a month, and the operator learns that in time.

@@ -165,12 +165,16 @@ func (ts *tickets) readEntry(ctx context.Context, entry string) outcome {
 	if err != nil || usage.Shared { // a shared bucket has the marks of other entries
 		return unknown
 	}
-	for mark := claimed + 1; mark < numMarks; mark++ {
+	count := usage.Limits[claimed].Used
+	if count == 0 { // never issued, or lost
+		return unknown
+	}
+	for mark := done; mark > claimed; mark-- { // an urgent action may have several outcomes
 		if usage.Limits[mark].Used > 0 {
 			return mark
 		}
 	}
-	switch count := usage.Limits[claimed].Used; {
+	switch {
 	case count > issueWeight:
 		return claimed
 	case count == issueWeight && !usage.Degraded: // a standby's copy may lack a claim

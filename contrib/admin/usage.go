@@ -24,22 +24,16 @@ func readAll(ctx context.Context, n int, read func(i int)) {
 // ownUsage is like Node.Usage, but leaves out the limits under which the key shares a bucket.
 func (a *admin) ownUsage(ctx context.Context, rule *bucket.Rule, key string) (bucket.Usage, error) {
 	usage, err := a.node.Usage(ctx, rule, key)
-	return a.withoutSharedLimits(ctx, rule, key, usage), err
+	return withoutSharedLimits(usage), err
 }
 
-// withoutSharedLimits removes from a key's usage the limits that may show a shared bucket.
-//
-// Usage.Shared doesn't say which those are. A customer's per-minute bucket refills, and loses its
-// room in a flood, while the monthly quota stays the customer's own. So each limit is read alone.
-func (a *admin) withoutSharedLimits(ctx context.Context, rule *bucket.Rule, key string, usage bucket.Usage) bucket.Usage {
-	if !usage.Shared {
-		return usage
+// withoutSharedLimits removes from a key's usage the limits that may show a shared bucket. A
+// customer's per-minute bucket refills, and loses its room in a flood, while the monthly quota stays
+// the customer's own. Only an own bucket has CountedUnder.
+func withoutSharedLimits(usage bucket.Usage) bucket.Usage {
+	if usage.Shared {
+		usage.Limits = slices.DeleteFunc(slices.Clone(usage.Limits), func(u bucket.LimitUsage) bool { return u.CountedUnder == bucket.Limit{} })
 	}
-	usage.Limits = slices.DeleteFunc(slices.Clone(usage.Limits), func(l bucket.LimitUsage) bool {
-		alone, _ := bucket.NewRule(rule.FullName(), []bucket.Limit{l.Limit}) // can't fail: both come from a rule
-		u, err := a.node.Usage(ctx, alone, key)
-		return err != nil || u.Shared
-	})
 	return usage
 }
 

@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -17,15 +18,62 @@ func verdict(d bucket.Decision, tokens int64, usage bucket.Usage, mode bucket.Mo
 		return allowed, "Allowed, because the rule is off."
 	case d.WouldDeny:
 		return unclear, "Allowed only because the rule is in shadow mode: " + explainDenial(d, overrides)
+	case d.Reason == bucket.ByLimit && isConcurrent(d.Limit):
+		return denied, "Denied: " + describeSlots(usage.Limits[0])
 	case !d.Allowed:
 		return denied, "Denied: " + explainDenial(d, overrides)
 	case usage.Shared:
 		return unclear, "Allowed for now, but the memory is full, so the key shares a bucket with others."
 	case !isUsedOrBlocked(usage):
 		return unused, "No usage: nothing counts against this key."
+	case isConcurrent(usage.Limits[0].Limit):
+		return allowed, "Allowed: " + describeSlots(usage.Limits[0])
 	}
 	return allowed, fmt.Sprintf("Allowed for a cost of %d.", tokens)
 }
+
+// describeLastCount takes the place of the verdict for a key whose next request may bring other limits.
+// It states only what has happened.
+func describeLastCount(t target, usual *bucket.Rule, usage bucket.Usage, mode bucket.Mode) (status findingStatus, text string) {
+	var counts []string
+	status = unused
+	for _, u := range usage.Limits {
+		switch {
+		case u.Used == 0:
+			continue
+		case u.CountedUnder == bucket.Limit{}:
+			return unclear, "Unknown. The key has used " + formatNumber(u.Used) + ", but it may have a limit of its own, and its owner can't tell which."
+		case u.Used >= u.CountedUnder.Capacity():
+			status = unclear
+		}
+		status, counts = min(status, hadTokens), append(counts, formatNumber(u.Used)+" of the "+formatLimit(u.CountedUnder))
+	}
+	text = "No usage."
+	if len(counts) > 0 {
+		text = "The key has used " + strings.Join(counts, " and ") + " under which it was last counted."
+	}
+	if !slices.Equal(usual.Limits(), t.Rule.Limits()) {
+		text += " The rule's usual limit is " + formatLimits(usual.Limits()) + "."
+	}
+	if t.lastLimits != nil && !slices.Equal(t.lastLimits, t.Rule.Limits()) {
+		status, text = unclear, text+" Its last request at this replica brought "+formatLimits(t.lastLimits)+"."
+	}
+	if mode == bucket.Shadow {
+		return status, "Allowed, because the rule is in shadow mode. " + text
+	}
+	return status, text + " Its next request may bring another limit."
+}
+
+// describeSlots describes the usage of a concurrency limit.
+func describeSlots(u bucket.LimitUsage) string {
+	text := fmt.Sprintf("%s of %s slots are in use.", formatNumber(u.Used), formatNumber(u.Limit.Count))
+	if u.ResetAfter > 0 {
+		text += " The next lease lapses in " + formatDuration(u.ResetAfter) + ", unless it is renewed."
+	}
+	return text
+}
+
+func isConcurrent(l bucket.Limit) bool { return l.Algorithm == bucket.Concurrent }
 
 // explainDenial says what has denied a key with the given overrides, and for how long.
 func explainDenial(d bucket.Decision, overrides []cluster.OverrideInfo) string {
@@ -45,6 +93,9 @@ func explainDenial(d bucket.Decision, overrides []cluster.OverrideInfo) string {
 		return "the memory is full, so the key shares a bucket that others have used up, or its log can't grow. Raise MaxMemory."
 	case bucket.ByPolicy:
 		return "no replica that knows the key answers, so the failure policy decides."
+	}
+	if isConcurrent(d.Limit) {
+		return "all its slots are in use."
 	}
 	return fmt.Sprintf("the limit of %s is used up.", formatLimit(d.Limit)) + wait
 }

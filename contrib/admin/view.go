@@ -58,14 +58,18 @@ type actionView struct {
 }
 
 // IsUnknown reports whether a lookup found no trace of the customer: no denial, and no usage,
-// override or exception of their own. A guess can't show that, because the customer may have usage
-// under limits that the page doesn't know.
+// override or exception of their own.
 func (v actionView) IsUnknown() bool {
 	isOwn := func(f finding) bool {
-		return f.Standing.mayExplainDenial() || f.Exists && !f.ForEverybody || f.isSpecial() || f.IsGuess
+		return f.Standing.mayExplainDenial() || f.Exists && !f.ForEverybody || f.isSpecial()
 	}
 	isLookUp := len(v.Buckets) > 0 && v.Action == peekAction
 	return isLookUp && !slices.ContainsFunc(v.Buckets, isOwn)
+}
+
+// HasGuess reports whether the customer may have limits of their own under some rule.
+func (v actionView) HasGuess() bool {
+	return slices.ContainsFunc(v.Buckets, func(f finding) bool { return f.IsGuess })
 }
 
 // IsOpen reports whether the page expands f, which is bucket i of a lookup. It expands possible
@@ -120,24 +124,16 @@ const (
 	lookupField = "lookup" // the encoded form of the lookup, in a form without a key of its own
 )
 
-// hiddenField returns the fields for the template "hidden": one, or none if the value is empty.
-func hiddenField(name, value string) url.Values {
-	if value == "" {
-		return nil
-	}
-	return url.Values{name: {value}}
-}
-
 // lastLookup returns the fields of the lookup from whose page a form comes.
 func lastLookup(form url.Values) url.Values {
 	if form.Has(lookupField) {
 		form, _ = url.ParseQuery(form.Get(lookupField)) // the page has encoded it
 	}
-	if customer := customerFields(form); len(customer) > 0 || !hasKeyField(form) {
-		return customer
+	last := customerFields(form)
+	if isForAllRules := len(last) > 0 && !form.Has(ownField); isForAllRules || !hasKeyField(form) {
+		return last
 	}
-	last := url.Values{}
-	for _, name := range []string{"rule", "text", "key", exactField} {
+	for _, name := range []string{"rule", "text", "key", exactField, ownField} {
 		if form.Has(name) {
 			last[name] = form[name]
 		}

@@ -1,0 +1,53 @@
+package admin_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// A killed worker and a running request hold a customer's slots, under the last of many rules.
+func TestSlotsAreShownAndFreed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		rule, acme := s.rules[1], form("rule", "slots", "key", "acme")
+		for i := range 207 {
+			s.rules = append(s.rules, bucket.MustRule(fmt.Sprint("a", i), "1/hour"))
+		}
+		s.want(s.browse("/peek", form("key", "acme")), "Check for a typo")
+		_, _, leaseErr := s.node.AcquireLease(t.Context(), rule, "acme", time.Hour)
+		release, _, err := s.node.Acquire(t.Context(), rule, "acme")
+		if leaseErr != nil || err != nil {
+			t.Fatal(leaseErr, err)
+		}
+		defer release()
+		time.Sleep(10 * time.Minute)
+
+		page := s.browse("/peek", form("key", "acme"))
+		_, rows, _ := strings.Cut(page.Body.String(), `class="bucket" `)
+		first, _, _ := strings.Cut(rows, `class="bucket" `)
+		for _, want := range []string{"Denied: 2 of 2 slots are in use. The next lease lapses in 50 min", "Free slots", "Change the limit", "Block this key"} {
+			if !strings.Contains(first, want) {
+				t.Errorf("the first row lacks %q:\n%s", want, first)
+			}
+		}
+		s.wantNot(page, "Give tokens back")
+		s.want(s.ask("POST", "/give", form("rule", "slots", "key", "acme", "tokens", "1")), "reset the key to end its leases")
+
+		s.want(s.browse("/reset", acme), "counts again at its next renewal, and requests that run in a Go service keep their slots")
+		page = s.confirm("/reset", rowForm(page, "reset"))
+		s.wantResult(page, "good", "leases have ended")
+		s.want(page, "2 concurrent: from 2 used to 1.")
+		s.want(page, "Allowed: 1 of 2 slots are in use.")
+
+		lower := rowForm(page, "limit")
+		lower.Set("count:2 concurrent", "1")
+		lower.Set("until", "1h")
+		s.want(s.confirm("/limit", lower), "Denied: 1 of 1 slots are in use.")
+		s.wantResult(s.confirm("/reset", acme), "warn", "all its slots are in use")
+	})
+}
