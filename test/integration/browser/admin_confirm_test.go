@@ -3,6 +3,7 @@
 package browser
 
 import (
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -102,10 +103,10 @@ func TestAdminActionTakesEffectOnce(t *testing.T) {
 	evaluate[bool](p, `sessionStorage.question = document.querySelector("#question").outerHTML, true`)
 	p.submit("#question [name=confirmed]")
 	p.back()
-	p.shows("#result", "already confirmed, and the kill switch is in force")
+	p.shows("#result", "already confirmed, and has taken effect once")
 	evaluate[bool](p, `document.querySelector("main").innerHTML = sessionStorage.question, true`) // as in a second tab
 	p.submit("#question [name=canceled]")
-	p.shows("#result", "already confirmed, and the kill switch is in force")
+	p.shows("#result", "already confirmed, and has taken effect once")
 	p.shows(".bucket", "3,000 used")
 	p.pictures("admin-canceled-late")
 }
@@ -124,11 +125,23 @@ func TestAdminPageWithLimitsOfTenants(t *testing.T) {
 	p := newTab(t)
 	p.do(chromedp.Navigate(serveAdmin(t, node, admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{usual} }})))
 	p.submit("#top .used li button")
-	p.shows(".bucket .verdict", "With 50 per hour, going by its last request")
+	p.shows(".bucket .verdict.plain", "20 of the 50 per hour under which it was last counted")
 	p.pictures("admin-own-limits")
-	p.fill(".own [name=limit]", "50/hour")
+	p.fill(".own [name=own]", "5000")
+	p.submit(".own button")
+	p.shows(".bucket [role=alert]", "write the limit as")
+	p.pictures("admin-own-limit-mistyped")
+	p.fill(".own [name=own]", "60/hour")
 	p.submit(".own button")
 	p.shows(".bucket .verdict.good", "Allowed")
+	p.click(".give summary")
+	p.fill(".give [name=tokens]", "5")
+	p.fill(".give [name=note]", "outage")
+	p.submit(".give button")
+	p.shows("#question", "60 per hour: from 20 used to 15")
+	p.submit("#question [name=confirmed]")
+	p.shows(".bucket", "15 used, 45 left")
+	p.pictures("admin-own-limit-refunded")
 
 	p.click("#rules summary")
 	p.fill("#rules [name^=count]", "12")
@@ -136,4 +149,39 @@ func TestAdminPageWithLimitsOfTenants(t *testing.T) {
 	p.submit("#rules [action=limit] button")
 	p.shows("#question .warn", "it lowers acme (from 50 per hour)")
 	p.pictures("admin-lowers")
+}
+
+// Among 209 rules, support frees the slots of a killed worker, and cancels the kill switch.
+func TestAdminPageWithSlotsAndManyRules(t *testing.T) {
+	node, rules := startNode(t, cluster.Config{Name: "api-1", TopKeys: 10}), []*bucket.Rule{bucket.MustRule("exports", "2 concurrent")}
+	for i := range 208 {
+		rules = append(rules, bucket.MustRule(fmt.Sprint("api-", i), "10/hour"))
+	}
+	for range 3 {
+		if _, _, err := node.AcquireLease(t.Context(), rules[0], "acme", time.Hour); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := newTab(t)
+	p.do(chromedp.Navigate(serveAdmin(t, node, admin.Options{Rules: func() []*bucket.Rule { return rules }})))
+	p.submit("#top .denied li button")
+	p.shows(".bucket .verdict.bad", "2 of 2 slots are in use. The next lease lapses in")
+	p.click(".reset summary")
+	p.pictures("admin-slots")
+	p.fill(".reset [name=note]", "worker was killed")
+	p.submit(".reset button")
+	p.pictures("admin-slots-question")
+	p.submit("#question [name=confirmed]")
+	p.shows("#result.good", "from 2 used to 0")
+	p.pictures("admin-slots-freed")
+
+	p.submit("#all [value=off]")
+	if !evaluate[bool](p, `document.querySelector("[name=confirmed]").getBoundingClientRect().bottom <= innerHeight`) {
+		t.Error("the button Confirm is below the window")
+	}
+	p.picture("admin-kill-switch-question")
+	p.submit("#question [name=canceled]")
+	p.back()
+	p.shows("#result", "Canceled.")
+	p.shows("#all", "not in use")
 }
