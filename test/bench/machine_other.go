@@ -11,6 +11,5 @@ import (
 var errLinux = errors.New("the benchmark needs Linux, for its timer and for the CPU times of other processes")
 
 func openTicks(time.Duration) (io.ReadCloser, error) { return nil, errLinux }
-func processCPU(int) (time.Duration, error)          { return 0, errLinux }
 func machineCPU() (time.Duration, error)             { return 0, errLinux }
 func pin() error                                     { return errLinux }

@@ -257,7 +257,7 @@ type usage struct {
 func (s *running) usage() (u usage, err error) {
 	u.at = time.Now()
 	for _, p := range s.all {
-		used, err := processCPU(p.Command.Process.Pid)
+		used, err := testbed.ProcessCPU(p.Command.Process.Pid)
 		if err != nil {
 			return u, fmt.Errorf("%s: %w", p.Name, err)
 		}
