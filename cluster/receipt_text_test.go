@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"testing"
 
@@ -43,4 +45,13 @@ func TestReceiptAsText(t *testing.T) {
 			text = n.FormatReceipt(d.Receipt)
 		}
 	})
+}
+
+func TestReceiptHeaderLayout(t *testing.T) {
+	for flag := range 3 {
+		h := receiptHeader{1, 2, 3, 4, newUint24(5), -6, 7, 8, flag == 0, flag == 1, flag == 2}
+		if want, _ := binary.Append(nil, binary.BigEndian, h); !bytes.Equal(h.appendTo(nil), want) {
+			t.Errorf("appendTo() = %x, want %x", h.appendTo(nil), want)
+		}
+	}
 }

@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"encoding/json"
+	"bytes"
 	"net"
 	"strconv"
 	"sync"
@@ -45,15 +45,12 @@ func (w *replyWriter) addReply(number int64, r *reply) {
 	defer w.mu.Unlock()
 	b := strconv.AppendInt(append(w.pending, `{"call":`...), number, 10)
 	b = strconv.AppendInt(append(b, `,"status":`...), int64(r.status), 10)
-	headers := map[string]string{}
+	b = append(b, `,"headers":{`...)
 	for name, value := range r.headers.all {
-		headers[name] = value
+		b = append(appendString(append(appendString(b, name), ':'), value), ',')
 	}
-	text, _ := json.Marshal(headers)
-	b = append(append(b, `,"headers":`...), text...)
-	text, _ = json.Marshal(r.answer)
-	b = append(append(b, `,"answer":`...), text...)
-	w.pending = append(b, "}\n"...)
+	b = append(bytes.TrimSuffix(b, []byte(",")), `},"answer":`...)
+	w.pending = append(appendJSON(b, r.answer), "}\n"...)
 }
 
 func (w *replyWriter) isFull() bool {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -28,7 +29,7 @@ const upgradeRequest = "POST /stream HTTP/1.1\r\nHost: localhost\r\nConnection: 
 
 // stream is a client's end of a stream.
 type stream struct {
-	*testing.T
+	testing.TB
 	conn net.Conn
 	in   *bufio.Reader
 }
@@ -58,13 +59,13 @@ func (l *pipeListener) Accept() (conn net.Conn, err error) {
 func (*pipeListener) Close() error { return nil }
 
 // openStream opens a stream to h over a pipe, which buffers nothing.
-func openStream(t *testing.T, h http.Handler) *stream {
+func openStream(t testing.TB, h http.Handler) *stream {
 	client, server := net.Pipe()
 	_ = (&http.Server{Handler: h}).Serve(&pipeListener{conn: server})
 	return upgrade(t, client)
 }
 
-func upgrade(t *testing.T, conn net.Conn) *stream {
+func upgrade(t testing.TB, conn net.Conn) *stream {
 	t.Cleanup(func() { _ = conn.Close() })
 	s := &stream{t, conn, bufio.NewReader(conn)}
 	_, _ = io.WriteString(conn, upgradeRequest)
@@ -384,4 +385,29 @@ func FuzzStream(f *testing.F) {
 			}
 		})
 	})
+}
+
+// BenchmarkStream measures the server's share of a call, if 32 arrive together. test/bench/clients
+// measures both ends.
+func BenchmarkStream(b *testing.B) {
+	node, err := cluster.Start(b.Context(), cluster.Config{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer node.Close()
+	handler, _ := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(bucket.MustRule("api", "1000000/hour")), NoToken: true})
+	var batches [32][]byte
+	for i := range 32 * len(batches) {
+		batches[i/32] = fmt.Appendf(batches[i/32], `/take {"rule":"api","key":"customer-%d"}`+"\n", i)
+	}
+	s := openStream(b, handler)
+	defer s.conn.Close()
+	for i := 0; b.Loop(); i++ {
+		if i%32 == 0 {
+			_, _ = s.conn.Write(batches[i/32%len(batches)])
+		}
+		if _, err := s.in.ReadSlice('\n'); err != nil {
+			b.Fatal(err)
+		}
+	}
 }
