@@ -23,8 +23,22 @@ func (t *settledCharges) record(r *opaque.ReceiptData, tokens int64) (ok bool) {
 	if r.Free {
 		return true
 	}
+	mu, slot := t.slotOf(r)
+	mu.Lock()
+	defer mu.Unlock()
+	return slot.Record(r, tokens)
+}
+
+// hasUsed is opaque.Settled.HasUsed for the slot of r.
+func (t *settledCharges) hasUsed(r *opaque.ReceiptData) bool {
+	mu, slot := t.slotOf(r)
+	mu.Lock()
+	defer mu.Unlock()
+	return slot.HasUsed(r)
+}
+
+// slotOf returns the slot of r, and the lock that guards it.
+func (t *settledCharges) slotOf(r *opaque.ReceiptData) (*sync.Mutex, *opaque.Settled) {
 	shard := &t[r.Serial%uint64(len(t))]
-	shard.mu.Lock()
-	defer shard.mu.Unlock()
-	return shard.slots[r.Serial/uint64(len(t))%uint64(len(shard.slots))].Record(r, tokens)
+	return &shard.mu, &shard.slots[r.Serial/uint64(len(t))%uint64(len(shard.slots))]
 }

@@ -30,7 +30,7 @@ import (
 const minPollsBeforeDeadline = 4
 
 // reserveTurn asks until the owner gives the caller a turn. After the first denial, the caller
-// stands in line.
+// stands in line. A denial without an error means that its time in line is over.
 func (w *waiter) reserveTurn(ctx context.Context) (d bucket.Decision, err error) {
 	d, err = w.ask(ctx)
 	if err != nil || d.Allowed {
@@ -46,6 +46,9 @@ func (w *waiter) reserveTurn(ctx context.Context) (d bucket.Decision, err error)
 		d, err = w.ask(ctx)
 		if err != nil || d.Allowed {
 			return d, err
+		}
+		if !w.leavesLine.IsZero() && time.Now().After(w.leavesLine) {
+			return d, nil
 		}
 	}
 }
