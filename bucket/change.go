@@ -16,6 +16,9 @@ import (
 type Change struct {
 	// Limits holds the new Count and Burst values. The other fields identify the limit to change.
 	// Name, FirstDay and Zone may be omitted if the match is unambiguous.
+	//
+	// A Burst of 0 means the new Count. But if the rule's burst is below its count, as in "19/second
+	// burst 1", it stays, or becomes the new Count if that is smaller. So calls stay spaced.
 	Limits []Limit
 	// Mode is used only if HasMode is set.
 	Mode    Mode
@@ -41,7 +44,11 @@ func ParseChange(text string) (Change, error) {
 func (c Change) String() string {
 	var parts []string
 	for _, l := range c.Limits {
-		parts = append(parts, l.namedText())
+		text := l.namedText()
+		if l.Algorithm.isBucket() && l.Burst > 0 && l.Capacity() == l.Count { // Apply tells it from no burst
+			text += fmt.Sprint(" burst ", l.Burst)
+		}
+		parts = append(parts, text)
 	}
 	if c.HasMode {
 		parts = append(parts, "mode "+c.Mode.String())
@@ -66,7 +73,7 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 			errs = append(errs, fmt.Errorf("%s changes a limit for the second time; keep one", l.namedText()))
 		default:
 			changed = append(changed, index)
-			next.limits[index].Count, next.limits[index].Burst = l.Count, l.Burst
+			next.changeLimit(index, l.Count, l.Burst)
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -81,6 +88,22 @@ func (r *Rule) Apply(c Change) (*Rule, error) {
 		return next.build([]RuleOption{WithMode(c.Mode)})
 	}
 	return next.build(nil)
+}
+
+// changeLimit sets the numbers of a limit in a rule that isn't in use yet. burst is 0 if the change
+// names none.
+func (r *Rule) changeLimit(index int, count, burst int64) {
+	l, smallBurst := &r.limits[index], &r.smallBursts[index]
+	switch {
+	case burst != 0:
+		*smallBurst = 0
+	case l.Capacity() < l.Count:
+		*smallBurst = l.Burst
+	}
+	l.Count, l.Burst = count, burst
+	if *smallBurst > 0 && *smallBurst < count {
+		l.Burst = *smallBurst
+	}
 }
 
 // indexOf returns the index in r.limits of the limit that l, a limit of a Change, refers to.

@@ -34,6 +34,44 @@ func TestChangeKeepsWhatItDoesNotMention(t *testing.T) {
 	}
 }
 
+// Changes apply one after the other, as a customer's limit, an exception and an override do. Each
+// travels as its text, as an override does.
+func TestChangeKeepsCallsSpaced(t *testing.T) {
+	for _, x := range []struct {
+		rule    string
+		changes []string
+		want    string
+	}{
+		{"19/second burst 1", []string{"38/second"}, "38/second burst 1"},
+		{"19/second leaky burst 5; 900/hour", []string{"38/second leaky; 2000/hour"}, "38/second leaky burst 5; 2000/hour"},
+		{"19/second burst 5", []string{"3/second"}, "3/second"},
+		{"19/second burst 5", []string{"0/second"}, "0/second"},
+		{"19/second burst 1", []string{"38/second burst 4"}, "38/second burst 4"},
+		{"19/second burst 1", []string{"38/second burst 38"}, "38/second"},
+		{"19/second burst 1", []string{"0/second", "1/second", "38/second"}, "38/second burst 1"},
+		{"19/second burst 1", []string{"38/second burst 38", "50/second"}, "50/second"},
+		{"19/second", []string{"38/second burst 2", "50/second"}, "50/second burst 2"},
+		{"1/second", []string{"38/second"}, "38/second"},
+	} {
+		rule := bucket.MustRule("provider", x.rule)
+		for _, text := range x.changes {
+			change, err := bucket.ParseChange(text)
+			if err == nil {
+				change, err = bucket.ParseChange(change.String())
+			}
+			if err == nil {
+				rule, err = rule.Apply(change)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if want := bucket.MustRule("provider", x.want); rule.Text() != want.Text() {
+			t.Errorf("%q changed by %q = %v, want %v", x.rule, x.changes, rule, want)
+		}
+	}
+}
+
 func TestChangesThatDoNotFit(t *testing.T) {
 	for _, x := range []struct{ rule, change, says string }{
 		{"5/hour", "5/day", "not one of its limits; change only the count and the burst of 5 per 1 hour"},

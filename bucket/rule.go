@@ -49,6 +49,9 @@ type Rule struct {
 	slack           int64
 	reservedPercent int // share of the tokens left for other requests; see LowPriority
 	mode            Mode
+	// smallBursts has, for each limit, a burst below its count that Apply keeps. The limit itself no
+	// longer shows it after a change to a count that is as small.
+	smallBursts [MaxLimits]int64
 }
 
 //lint:ignore U1000 it keeps the embedded field unexported
