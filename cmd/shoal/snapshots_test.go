@@ -3,7 +3,9 @@ package main
 import (
 	"io"
 	"log/slog"
+	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -122,6 +124,39 @@ func TestDatabaseRequiresTLS(t *testing.T) {
 		}
 		if requires := config.TLSConfig != nil && len(config.Fallbacks) == 0; requires != want {
 			t.Errorf("URL with query %q requires TLS = %t, want %t", query, requires, want)
+		}
+	}
+}
+
+// As in libpq, the URL wins over a service file, and that over PGSSLMODE.
+func TestServiceFileChoosesTheSSLMode(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "services")
+	if err := os.WriteFile(file, []byte("[verified]\nsslmode=verify-full\n[silent]\nport=5433\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		query, pgService, pgServiceFile, pgSSLMode string
+		wantVerified                               bool
+	}{
+		{"", "verified", file, "", true},
+		{"", "verified", file, "disable", true},
+		{"service=verified", "silent", file, "", true},
+		{"servicefile=" + url.QueryEscape(file), "verified", "missing", "", true},
+		{"sslmode=require", "verified", file, "", false},
+		{"", "silent", file, "", false},
+		{"", "silent", file, "verify-full", true},
+	} {
+		t.Setenv("PGSERVICE", tt.pgService)
+		t.Setenv("PGSERVICEFILE", tt.pgServiceFile)
+		t.Setenv("PGSSLMODE", tt.pgSSLMode)
+		config, err := parseDatabaseURL("postgres://ann@db/app?" + tt.query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if config.TLSConfig == nil || len(config.Fallbacks) > 0 {
+			t.Errorf("%+v: the connection doesn't require TLS", tt)
+		} else if isVerified := !isUnverified(config.TLSConfig); isVerified != tt.wantVerified {
+			t.Errorf("%+v: the server is verified = %t", tt, isVerified)
 		}
 	}
 }
