@@ -128,11 +128,11 @@ func (a *admin) proposeOverride(ctx context.Context, form url.Values, question s
 
 // endOverride ends an override early.
 func (a *admin) endOverride(ctx context.Context, form url.Values, operator string) (proposal, error) {
-	o, isKnown := a.overrideWithID(form.Get(idField))
-	if !isKnown {
+	known := a.overrideWithID(form.Get(idField))
+	if known == nil {
 		return proposal{}, notFoundError(fmt.Sprintf("no override has the id %q", form.Get(idField)))
 	}
-	success := "The override has ended"
+	o, success := *known, "The override has ended"
 	if !o.Ended.IsZero() {
 		if reason := a.whyStillInForce(o); reason != "" {
 			return proposal{}, conflictError("nothing has changed: this override had already ended, and " + reason)
@@ -157,22 +157,12 @@ func (a *admin) endOverride(ctx context.Context, form url.Values, operator strin
 	}, nil
 }
 
-func (a *admin) overrideWithID(id string) (_ cluster.OverrideInfo, isKnown bool) {
-	for _, o := range a.node.Overrides() {
-		if o.ID == id {
-			return o, true
-		}
-	}
-	return cluster.OverrideInfo{}, false
-}
-
 // whyStillInForce names the newest override in force that does the job of an ended one, or returns
 // "".
 func (a *admin) whyStillInForce(ended cluster.OverrideInfo) string {
-	for _, o := range slices.Backward(a.node.Overrides()) {
-		if o.Ended.IsZero() && overlaps(o, ended) {
-			return fmt.Sprintf("another override is in force: %s. Its ID is %s.", overrideSummary(o), o.ID)
-		}
+	o := a.newestOverride(func(o cluster.OverrideInfo) bool { return o.Ended.IsZero() && overlaps(o, ended) })
+	if o == nil {
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("another override is in force: %s. Its ID is %s.", overrideSummary(*o), o.ID)
 }

@@ -13,9 +13,8 @@ import (
 
 // ask returns the view that asks whether to run an action.
 func (a *admin) ask(ctx context.Context, v view) view {
-	var err error
-	if v.Ticket, err = a.tickets.issue(ctx); err != nil && !v.isUrgent() {
-		return v.withResult(errorResult(err))
+	if v.Ticket = a.tickets.issue(ctx); v.Ticket == "" && !v.isUrgent() {
+		return v.withMessage("bad", "nothing has changed: no replica can record a confirmation now; try again in a few seconds").asDraft()
 	}
 	v.IsQuestion = true
 	v.Form.Set(askedField, time.Now().UTC().Format(time.RFC3339Nano))
@@ -90,7 +89,7 @@ func (a *admin) despiteDoubt(v view, o outcome) outcome {
 	if isInDoubt := o == unknown || o == claimed; !isInDoubt || !v.isUrgent() {
 		return o
 	}
-	if _, isKnown := a.overrideWithID(v.Form.Get(idField)); isKnown && v.isKillSwitch() {
+	if v.isKillSwitch() && a.overrideWithID(v.Form.Get(idField)) != nil {
 		return done
 	}
 	return open

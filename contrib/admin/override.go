@@ -122,15 +122,21 @@ func appliesTo(name string, rule *bucket.Rule) bool {
 // killSwitchCaveat tells the operator which rules the kill switch doesn't affect.
 const killSwitchCaveat = "It doesn't affect package outgoing, Node.Wait, Node.AdmitJob, the API's /wait, concurrency limits or rules with policy deny; switch those individually. Calls to a provider that you pace with Take or /take are no longer paced."
 
-// killSwitch returns the kill switch that is in force, or nil.
-func (a *admin) killSwitch() *cluster.OverrideInfo {
+// newestOverride returns the newest override that matches, or nil.
+func (a *admin) newestOverride(matches func(cluster.OverrideInfo) bool) *cluster.OverrideInfo {
 	for _, o := range slices.Backward(a.node.Overrides()) {
-		if o.Rule == "" && o.Ended.IsZero() {
+		if matches(o) {
 			return &o
 		}
 	}
 	return nil
 }
+
+func (a *admin) overrideWithID(id string) *cluster.OverrideInfo {
+	return a.newestOverride(func(o cluster.OverrideInfo) bool { return o.ID == id })
+}
+
+func isKillSwitchInForce(o cluster.OverrideInfo) bool { return o.Rule == "" && o.Ended.IsZero() }
 
 // precedence ranks an override as cluster.Override describes. From weakest to strongest, an
 // override is for a rule name, a plan, a key, a key under its plan, or all rules.

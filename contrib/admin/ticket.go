@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -62,8 +61,6 @@ const (
 	outcomePollInterval = 100 * time.Millisecond
 )
 
-var errNoTicket = errors.New("nothing has changed: no replica can record a confirmation now; try again in a few seconds")
-
 func newTickets(node *cluster.Node) *tickets {
 	// The policy exempts a rule from the kill switch.
 	rule := func(limits ...string) *bucket.Rule {
@@ -79,9 +76,9 @@ func newTickets(node *cluster.Node) *tickets {
 	return ts
 }
 
-// issue returns a new ticket. It skips owners that don't answer, so that one slow replica stops no
-// action.
-func (ts *tickets) issue(ctx context.Context) (ticket string, err error) {
+// issue returns a new ticket, or "" if no owner answers. It skips those that don't, so that one slow
+// replica stops no action.
+func (ts *tickets) issue(ctx context.Context) (ticket string) {
 	var entries []string
 	isAsked := map[string]bool{}
 	for range maxCandidates {
@@ -98,10 +95,7 @@ func (ts *tickets) issue(ctx context.Context) (ticket string, err error) {
 			break
 		}
 	}
-	if len(entries) == 0 {
-		return "", errNoTicket
-	}
-	return strings.Join(entries, "."), nil
+	return strings.Join(entries, ".")
 }
 
 // claim returns open to at most one caller, who must then call record. The others get the outcome.

@@ -84,23 +84,17 @@ func (v actionView) IsOpen(i int, f finding) bool {
 
 // KeyDraft returns what the operator has entered in a bucket's form for an action, or nil.
 func (v actionView) KeyDraft(action string, f finding) url.Values {
-	if v.Form.Has(allField) || v.Form.Get(exactField) != f.Key {
-		return nil
-	}
-	return v.draft(action, f.Rule)
+	return v.draft(!v.Form.Has(allField) && v.Form.Get(exactField) == f.Key, action, f.Rule)
 }
 
 // RuleDraft returns what the operator has entered in a rule's form for an action, or nil. The name
 // of the kill switch is "".
 func (v actionView) RuleDraft(action, rule string) url.Values {
-	if !v.Form.Has(allField) {
-		return nil
-	}
-	return v.draft(action, rule)
+	return v.draft(v.Form.Has(allField), action, rule)
 }
 
-func (v actionView) draft(action, rule string) url.Values {
-	if !v.IsDraft || v.Action != action || v.Form.Get("rule") != rule {
+func (v actionView) draft(hasSameKeys bool, action, rule string) url.Values {
+	if !v.IsDraft || !hasSameKeys || v.Action != action || v.Form.Get("rule") != rule {
 		return nil
 	}
 	return v.Form
