@@ -11,8 +11,8 @@ type Usage struct {
 	// BlockedFor is the time until the block of the key ends, or 0 without a block.
 	BlockedFor time.Duration
 	// Shared reports whether the owner's memory has no room for the key, so the numbers are those
-	// of a bucket that it shares with other keys. That may hold for only some of the limits; to
-	// learn about one, ask with a rule of the same name that has only that limit.
+	// of a bucket that it shares with other keys. That may hold for only some of the limits: one
+	// that has a CountedUnder is the key's own.
 	Shared bool
 	// Degraded reports whether the owner didn't answer, so the numbers come from the standby's
 	// copy. They may lack the latest charges.
