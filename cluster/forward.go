@@ -151,7 +151,7 @@ func (f *forwarder) askOwner(ctx context.Context, owner replica.Incarnation, hed
 			return answer{result: abandoned}
 		}
 		f.node.lag.Record(f.node.now().Sub(now) - hedgeDelay)
-		f.pendingOwnerExchange = ex
+		f.pendingOwnerExchange, f.request.IsRetry = ex, true
 		return answer{result: silent}
 	}
 	defer f.node.exchanges.Put(ex)
@@ -257,6 +257,7 @@ func (f *forwarder) readAnswer(ex *transport.Exchange) answer {
 	case ex.NotOwner:
 		return answer{result: undecided}
 	}
+	f.request.IsRetry = true
 	return answer{result: silent}
 }
 

@@ -34,6 +34,7 @@ type Health struct {
 	// IsCutOff reports whether the peer is unreachable rather than just slow: its port is closed or
 	// out of reach, or it has been silent for lag.MaxSilence.
 	IsCutOff     bool
+	IsSlow       bool // the last round trip took more than half of PeerConfig.Timeout
 	WasConnected bool // a stream to the peer was opened at least once
 	Queued       int  // requests that wait to be sent
 	Unanswered   int  // frames without an answer
@@ -51,7 +52,7 @@ func (p *Peer) Health() Health {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.config.Now()
-	h := Health{State: p.state(now), WasConnected: p.wasConnected, Queued: p.queued, Unanswered: len(p.sent)}
+	h := Health{State: p.state(now), IsSlow: p.slowTrips.count > 0, WasConnected: p.wasConnected, Queued: p.queued, Unanswered: len(p.sent)}
 	owesAnswer := h.State == Disconnected || len(p.sent) > 0
 	if !owesAnswer {
 		return h

@@ -166,6 +166,21 @@ func TestRebaseKeepsSettlements(t *testing.T) {
 	}
 }
 
+// The other side may have charged the first attempt of a retry.
+func TestRetryRulesOutSum(t *testing.T) {
+	rule := newRule(t, 0, specTable["fixed window"])
+	for op, wantUsed := range map[store.Op]int64{store.Take: 3, store.Settle: 3, store.Peek: 4} {
+		trunk, branch := newStore(0), newStore(0)
+		take(t, trunk, rule, "alice", 2, 0)
+		ask(t, trunk, store.Request{Rule: rule, Digest: alice, Op: op, Tokens: 1, IsRetry: true}, 0)
+		take(t, branch, rule, "alice", 2, 0)
+		addBranch(trunk, branch, store.DatedCopy{}, 0, 0)
+		if got := 10 - left(t, trunk, rule, "alice", 0); got != wantUsed {
+			t.Errorf("after a retry of operation %d, %d tokens are used, want %d", op, got, wantUsed)
+		}
+	}
+}
+
 func TestLoweringsAreBounded(t *testing.T) {
 	const rules = 1000
 	s := newStore(0)

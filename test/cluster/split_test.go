@@ -140,6 +140,12 @@ func TestLoneStartAddsUp(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rules := summedRules()
 		takeFromEach(s, s.Any(), rules, 200)
+		for _, rule := range rules { // refunds from long before the split don't stop the sum
+			for _, key := range keysOf(24) {
+				s.Replicas[0].MustRefund(s.Replicas[0].MustTake(rule, key, 1).Receipt)
+			}
+		}
+		time.Sleep(3 * time.Minute)
 		for _, r := range s.Replicas {
 			s.Net.Cut(r.Host, s.Host(3))
 		}
@@ -273,30 +279,42 @@ func TestPausedMachineUndoesNoSettlement(t *testing.T) {
 // Of a plain quota, a split loses only the requests of the failover.
 func TestSplitUnderLoad(t *testing.T) {
 	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) { checkSplitUnderLoad(s, s.Replicas[:1]) })
+}
+
+// An asker reports the requests of the failover only after the takeover. That must not stop the sum.
+func TestSplitUnderLoadWithAskers(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rule := bucket.MustRule("quota", "1000000/month calendar from 15")
-		var requests []loadRequest
-		for _, key := range keysOf(30) {
-			requests = append(requests, loadRequest{rule, key})
-		}
-		l := startLoad(s, 400*time.Millisecond, requests...)
-		time.Sleep(10 * time.Second)
-		s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
-		time.Sleep(20 * time.Second)
-		reunite(s)
-		admitted := l.end().where(allowed)
-		time.Sleep(time.Second)
-		var lost, extra int64
-		for _, req := range requests {
-			excess := usageOf(s, rule, req.key).Limits[0].Used - int64(len(admitted.where(about(req))))
-			lost, extra = lost+max(0, -excess), extra+max(0, excess)
-		}
-		facts := promise.Facts{IsSummed: true, Degraded: int64(len(admitted.where(degraded)))}
-		s.Logf("of %d charges, %d were degraded, %d are lost and %d are extra", len(admitted), facts.Degraded, lost, extra)
-		if most := min(promise.Split.Forgotten(facts), int64(len(admitted))*3/100); lost > most || extra > 0 {
-			s.Errorf("%d charges are lost and %d are extra, want at most %d and 0", lost, extra, most)
-		}
+		askers := s.Start(2, func(c *cluster.Config) { c.AskOnly = true })
+		s.Settle()
+		checkSplitUnderLoad(s, []*sim.Replica{s.Replicas[0], askers[0]})
 	})
+}
+
+func checkSplitUnderLoad(s *sim.Cluster, side []*sim.Replica) {
+	rule := bucket.MustRule("quota", "1000000/month calendar from 15")
+	var requests []loadRequest
+	for _, key := range keysOf(30) {
+		requests = append(requests, loadRequest{rule, key})
+	}
+	l := startLoad(s, 400*time.Millisecond, requests...)
+	time.Sleep(10 * time.Second)
+	s.Net.Partition(sim.Hosts(side), sim.Hosts(s.Others(side...)))
+	time.Sleep(20 * time.Second)
+	reunite(s)
+	admitted := l.end().where(allowed)
+	time.Sleep(time.Second)
+	var lost, extra int64
+	for _, req := range requests {
+		excess := usageOf(s, rule, req.key).Limits[0].Used - int64(len(admitted.where(about(req))))
+		lost, extra = lost+max(0, -excess), extra+max(0, excess)
+	}
+	facts := promise.Facts{IsSummed: true, Degraded: int64(len(admitted.where(degraded)))}
+	s.Logf("of %d charges, %d were degraded, %d are lost and %d are extra", len(admitted), facts.Degraded, lost, extra)
+	if most := min(promise.Split.Forgotten(facts), int64(len(admitted))*3/100); lost > most || extra > 0 {
+		s.Errorf("%d charges are lost and %d are extra, want at most %d and 0", lost, extra, most)
+	}
 }
 
 // Each takeover keeps a base, and sends it to the new standby. With -v, the test prints what that

@@ -21,10 +21,10 @@ type heldRefunds struct {
 	until   clock.Instant
 }
 
-// mustHoldRefund reports whether c is a refund with a receipt whose owner is silent, or recently
+// mustHoldRefund reports whether c returns tokens by a receipt, and its owner is silent, or recently
 // was.
 func (t *Table) mustHoldRefund(c PendingCharge) bool {
-	if c.Refund == nil || !c.Refund.HasReceipt {
+	if c.Refund == nil || !c.Refund.HasReceipt || c.Tokens == 0 {
 		return false
 	}
 	owner := t.Owner(c.Digest.Partition())
