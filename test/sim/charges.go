@@ -68,6 +68,16 @@ func (t *trial) isInDoubt(c *call) bool {
 	return t.isTouched(c, inFlight)
 }
 
+// isInSteadyDelay reports whether no fault meets a call but delays that had begun before it. However
+// long those last, they charge no request twice.
+func (t *trial) isInSteadyDelay(c *call) bool {
+	inFlight := span{c.from - t.setup.timeout(), t.arrival(c)}
+	return !slices.ContainsFunc(t.outages, func(o *outage) bool {
+		isSteady := o.isDelay() && o.from < inFlight.from
+		return o.overlaps(inFlight) && !isSteady
+	})
+}
+
 // mostTokens returns the largest effect that a charge may have. That of a refund is negative.
 func (t *trial) mostTokens(ch *charge) int64 {
 	switch {

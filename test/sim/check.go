@@ -90,8 +90,9 @@ func (t *trial) checkOwnerAnswers(c *call) {
 	}
 }
 
-// checkNothingInvented checks the audit of a quota that nobody has lowered: only a call in doubt may
-// count more than once. With refunds, the larger count of a merge may be one that lacks them.
+// checkNothingInvented checks the audit of a quota that nobody has lowered: only a call that was in
+// flight when a fault struck may count more than once. With refunds, the larger count of a merge may
+// be one that lacks them.
 func (t *trial) checkNothingInvented() {
 	isLowering := func(c *call) bool { return c.tokens < 0 || c.other != nil }
 	if !t.isCountable() || slices.ContainsFunc(t.calls, isLowering) {
@@ -103,7 +104,11 @@ func (t *trial) checkNothingInvented() {
 	}
 	var most int64
 	for _, ch := range t.charges {
-		most += t.mostTokens(ch)
+		if t.isInSteadyDelay(ch.call) {
+			most += ch.tokens
+		} else {
+			most += t.mostTokens(ch)
+		}
 	}
 	if shown := l.Capacity() - audit.cost - audit.Remaining; shown > most {
 		t.violate(Overcharged, audit, "at most %d of %v were charged, not %d", most, l, shown)

@@ -82,6 +82,9 @@ func (d *drawing) drawKinds() []kind {
 
 // burst favors the lower tiers, which have the strictest checks and would be rare by chance.
 func (d *drawing) burst() Burst {
+	if len(d.workers) > 0 && d.oneIn(4) {
+		return d.events([][]kind{bothSidesKinds})
+	}
 	size := 2 + d.IntN(4)
 	switch d.IntN(4) {
 	case 0:

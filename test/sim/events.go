@@ -33,6 +33,7 @@ const (
 	oneWayLink         = "one-way link"
 	resetLink          = "reset streams"
 	split              = "split"
+	holdersSplit       = "holders split"
 	flapping           = "flapping"
 	smallReplica       = "small replica"
 	slowDisks          = "slow storage"
@@ -41,7 +42,7 @@ const (
 	changeLimit        = "change limit"
 )
 
-var kinds = slices.Concat(memberKinds, otherKinds)
+var kinds = slices.Concat(memberKinds, bothSidesKinds, otherKinds)
 
 // normalKinds are no faults.
 var normalKinds = []kind{
@@ -63,6 +64,13 @@ var memberKinds = slices.Concat(normalKinds, []kind{
 	{closeAll, 2, always, closeAndRestartAll},
 	{"kill all", 2, always, killAndRestartAll},
 })
+
+// bothSidesKinds part the holders, while the workers reach all of them. So one request can reach two
+// owners.
+var bothSidesKinds = []kind{
+	{"steady delay", 4, drawSteadyDelay, delay},
+	{holdersSplit, 4, drawHoldersSplit, splitHolders},
+}
 
 var otherKinds = []kind{
 	{paused, 6, func(d *drawing) (Event, bool) { return d.timed(d.some(1), 4*time.Second) }, pause},

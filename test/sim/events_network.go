@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -48,6 +49,27 @@ func silenceStreams(r *round, e Event) {
 func splitOff(r *round, e Event) {
 	defer r.repair(r.record(e, promise.SilentOwner))
 	r.isolate(r.find(e.Nodes...), r.sim.Net.Cut, e.For)
+}
+
+// drawHoldersSplit needs workers. It draws a delay at which their requests are hedged.
+func drawHoldersSplit(d *drawing) (Event, bool) {
+	e := Event{Nodes: d.group(), For: d.between(6*time.Second, 12*time.Second), By: d.between(d.setup.timeout()/2, 2*d.setup.timeout())}
+	return e, len(d.workers) > 0
+}
+
+// splitHolders cuts some holders off from the others, and delays them. The workers reach both sides.
+func splitHolders(r *round, e Event) {
+	defer r.repair(r.record(e, promise.SilentOwner))
+	workers, side := r.where(func(p *process) bool { return p.role == worker }), r.find(e.Nodes...)
+	cutUnlessWorker := func(inside, outside *simnet.Host) {
+		if !slices.ContainsFunc(workers, func(p *process) bool { return p.Host == outside }) {
+			r.sim.Net.Cut(inside, outside)
+		}
+	}
+	var delayed sync.WaitGroup
+	delayed.Go(func() { slowDown(side, e) })
+	r.isolate(side, cutUnlessWorker, e.For)
+	delayed.Wait()
 }
 
 // forgetStreams silences the open connections of a replica for good. It must notice, and connect

@@ -21,6 +21,13 @@ func drawDelay(longest time.Duration) func(*drawing) (Event, bool) {
 	}
 }
 
+// drawSteadyDelay draws a delay that lasts until the other holders have given the slow ones up. The
+// workers still reach both.
+func drawSteadyDelay(d *drawing) (Event, bool) {
+	e := Event{Nodes: d.group(), For: d.between(10*time.Second, 30*time.Second), By: d.between(time.Second, 2*time.Second)}
+	return e, len(d.workers) > 0
+}
+
 // drawDelayOfAll draws delays around the timeout, as on pods with a CPU limit.
 func drawDelayOfAll(d *drawing) (Event, bool) {
 	e, _ := d.timed(nil, 4*time.Second)
@@ -35,6 +42,11 @@ func delay(r *round, e Event) {
 		slow = r.find(e.Nodes...)
 	}
 	r.change(func() { r.wasLongSlow = r.wasLongSlow || e.For >= time.Minute })
+	slowDown(slow, e)
+}
+
+// slowDown delays all that some processes send, for the time of an event.
+func slowDown(slow []*process, e Event) {
 	concurrently(slow, func(p *process) {
 		p.Host.SetDelay(e.By)
 		time.Sleep(e.For)

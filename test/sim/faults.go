@@ -59,7 +59,7 @@ func (r *round) timeOfDelays() (sum time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, f := range r.faults {
-		if f.situation == promise.SilentOwner && f.By > 0 {
+		if f.isDelay() {
 			sum += f.lasted.length()
 		}
 	}
@@ -76,6 +76,9 @@ func (f *fault) is(kinds ...string) bool { return slices.Contains(kinds, f.Kind)
 func (f *fault) isLink() bool { return f.is(cutLink, oneWayLink, resetLink) }
 
 func (f *fault) isStorage() bool { return f.is(slowDisks, failingDisks, hangingDisks) }
+
+// isDelay reports whether the fault makes some hosts slow.
+func (f *fault) isDelay() bool { return f.situation == promise.SilentOwner && f.By > 0 }
 
 // isNetwork reports whether the fault delays or drops messages between living processes.
 func (f *fault) isNetwork() bool { return f.isLink() || f.situation == promise.SilentOwner }
@@ -97,7 +100,7 @@ func (f *fault) maySplit() bool {
 	if f.is(paused) {
 		return f.lasted.length() >= 30*time.Second // until then a frozen member stays
 	}
-	if f.is(split, flapping) || f.isLink() {
+	if f.is(split, holdersSplit, flapping) || f.isLink() {
 		return f.lasted.length() >= promise.SplitTimeout
 	}
 	return 4*f.By >= promise.SplitTimeout // two round trips
