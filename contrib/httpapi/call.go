@@ -44,7 +44,7 @@ func (a *api) newEndpoints() map[string]endpoint {
 	return map[string]endpoint{
 		"/take":    {answer: a.take, maxBodySize: maxBodySize, announcesWaits: true},
 		"/peek":    {answer: a.peek, maxBodySize: maxBodySize},
-		"/wait":    {answer: a.wait, maxBodySize: maxBodySize},
+		"/wait":    {answer: a.wait, maxBodySize: maxSettleBodySize},
 		"/settle":  {answer: a.settle, maxBodySize: maxSettleBodySize, announcesWaits: true},
 		"/adjust":  {answer: a.adjust, maxBodySize: maxBodySize},
 		"/block":   {answer: a.block, maxBodySize: maxBodySize},
