@@ -103,9 +103,8 @@ func auditCalendar(c *client) {
 	}
 	const tolerance = 5 * time.Second // a copy may be in flight for so long
 	end := c.asker.Clock.Wall().Add(d.ResetAfter).UTC()
-	// Each transit makes a copy's window end later, and a slow replica that keeps leaving and joining
-	// passes one bucket back and forth. Together these transits can't outlast the slowness.
-	if late := end.Sub(end.Round(24 * time.Hour)); late < -tolerance || late > tolerance+c.round.timeOfDelays() {
+	// Each transit makes a copy's window end later.
+	if late := end.Sub(end.Round(24 * time.Hour)); late < -tolerance || late > tolerance+c.round.longestTransit() {
 		c.round.violate(OffCalendar, "the window of %q ends at %v", c.key.limits, end)
 	}
 }

@@ -38,6 +38,7 @@ func (r *round) record(e Event, situation promise.Situation) *fault {
 	defer r.mu.Unlock()
 	f := &fault{Event: e, situation: situation, lasted: span{r.now(), r.now()}}
 	r.faults = append(r.faults, f)
+	r.change(func() { r.mayHaveTallies = r.mayHaveTallies || f.mayCauseTakeover() })
 	return f
 }
 
@@ -54,13 +55,17 @@ func (r *round) hasFault(matches func(*fault) bool) bool {
 	return slices.ContainsFunc(r.faults, matches)
 }
 
-// timeOfDelays returns for how long some host was slow.
-func (r *round) timeOfDelays() (sum time.Duration) {
+// rejoinInterval is less than the mean time in which a starved replica is given up and joins again.
+const rejoinInterval = 20 * time.Second
+
+// longestTransit returns for how long delays can have kept a bucket on its way. A slow replica passes
+// it on each time that it joins again.
+func (r *round) longestTransit() (sum time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, f := range r.faults {
 		if f.isDelay() {
-			sum += f.lasted.length()
+			sum += f.By * (1 + f.lasted.length()/rejoinInterval)
 		}
 	}
 	return sum
@@ -94,6 +99,9 @@ func (f *fault) isHarmless() bool {
 
 // isNormal reports whether the event belongs to normal operation, such as a deploy.
 func (f *fault) isNormal() bool { return f.situation == promise.MembersChange && !f.is(smallReplica) }
+
+// mayCauseTakeover reports whether a partition may be claimed or merged because of the fault.
+func (f *fault) mayCauseTakeover() bool { return !f.isHarmless() && !f.isNormal() }
 
 // maySplit reports whether the others may go on without the replicas that the fault hits.
 func (f *fault) maySplit() bool {

@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 
 func TestRandomSchedules(t *testing.T) {
 	sim.Long(t)
-	search := &search{}
-	t.Cleanup(func() { search.checkBudget(t) })
+	search := &search{costs: make([]sim.Cost, len(groups))}
+	t.Cleanup(func() { search.checkBudgets(t) })
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -39,7 +39,7 @@ func TestRandomSchedules(t *testing.T) {
 			s := sim.Draw(seed)
 			t.Logf("to run this seed alone: go test ./test/sim -v -run Random -first %d\n%v", seed, s)
 			result := sim.Simulate(t, s)
-			search.add(result)
+			search.add(s, result)
 			if len(result.Violations) == 0 {
 				t.Log(result.Summary())
 				return
@@ -54,58 +54,73 @@ func TestRandomSchedules(t *testing.T) {
 	}
 }
 
+// A group is the seeds that share a budget. Some events cost so much more than the others that a few
+// of them would decide a common budget, or hide in it.
+type group struct {
+	name  string
+	kinds []string // a seed belongs to the first group of whose kinds it has an event
+	// The budget, in percent; see checkBudget.
+	lost, extra, over, early, forgotten float64
+}
+
+var groups = []group{
+	{"with a small replica", []string{"small replica"}, 3, 1, 0.5, 0.5, 3},
+	{"with workers on both sides", []string{"steady delay", "holders split"}, 3, 1, 0.5, 0.5, 3},
+	{"of the other seeds", nil, 3, 1, 0.5, 0.5, 3},
+}
+
+// groupOf returns the index of a schedule's group.
+func groupOf(s sim.Schedule) int {
+	events := slices.Concat(s.Bursts...)
+	return slices.IndexFunc(groups, func(g group) bool {
+		return g.kinds == nil || slices.ContainsFunc(events, func(e sim.Event) bool { return slices.Contains(g.kinds, e.Kind) })
+	})
+}
+
 // search adds up the results of many seeds.
 type search struct {
-	mu    sync.Mutex
-	total sim.Result
-	// forgottenShares is the sum of each burst's forgotten share of the resting keys, in millionths. A
-	// burst with a small replica has ten times the usual keys, so a few of those would dominate a count.
-	forgottenShares int64
+	mu     sync.Mutex
+	failed bool
+	costs  []sim.Cost // of the bursts with a fault, for each group
 }
 
-const million = 1_000_000
-
-func (s *search) add(r sim.Result) {
+func (s *search) add(schedule sim.Schedule, r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.total.Add(sim.Result{Violations: r.Violations[:min(1, len(r.Violations))], Costs: r.Costs})
-	cost := costOfFaults(r)
-	s.forgottenShares += million * cost.Bursts * cost.Forgotten / max(1, cost.Resting)
-}
-
-// costOfFaults returns the cost of the bursts that have a fault.
-func costOfFaults(r sim.Result) sim.Cost {
-	cost := r.Costs[sim.OneFault]
+	s.failed = s.failed || len(r.Violations) > 0
+	cost := &s.costs[groupOf(schedule)]
+	cost.Add(r.Costs[sim.OneFault])
 	cost.Add(r.Costs[sim.OverlappingFaults])
-	return cost
 }
 
 func (s *search) hasFailed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.total.Violations) > 0
+	return s.failed
 }
 
-// checkBudget judges the cost of all seeds together. One burst can lose all of its counts, so a
-// small search gets a larger share.
-func (s *search) checkBudget(t *testing.T) {
-	for tier, cost := range s.total.Costs {
-		t.Logf("%v: %+v", sim.Tier(tier), cost)
+func (s *search) checkBudgets(t *testing.T) {
+	for i, cost := range s.costs {
+		if cost.Bursts > 0 {
+			groups[i].checkBudget(t, cost)
+		}
 	}
-	cost := costOfFaults(s.total)
-	if cost.Bursts == 0 {
-		return
-	}
+}
+
+// checkBudget judges the cost of all seeds of the group together. One burst can lose all of its
+// counts, so a small search gets a larger share.
+func (g group) checkBudget(t *testing.T, cost sim.Cost) {
+	t.Logf("faults %s: %+v", g.name, cost)
 	for _, b := range []struct {
 		name        string
 		part, whole int64
 		percent     float64
 	}{
-		{"tokens served but not charged", cost.Lost, cost.Served, 3},
-		{"tokens charged but not served", cost.Extra, cost.Served, 1},
-		{"calls admitted over the limit", cost.Over + cost.Slots, cost.Calls, 0.5},
-		{"calls denied early", cost.Early, cost.Calls, 0.5},
-		{"resting keys forgotten", s.forgottenShares, million * cost.Bursts, 3},
+		{"tokens served but not charged", cost.Lost, cost.Served, g.lost},
+		{"tokens charged but not served", cost.Extra, cost.Served, g.extra},
+		{"calls admitted over the limit", cost.Over + cost.Slots, cost.Calls, g.over},
+		{"calls denied early", cost.Early, cost.Calls, g.early},
+		{"resting keys forgotten", cost.Forgotten, cost.Resting, g.forgotten},
 	} {
 		got, budget := 100*float64(b.part)/float64(max(1, b.whole)), b.percent+100/float64(cost.Bursts)
 		t.Logf("%s: %.2f %%, with a budget of %.2f %%", b.name, got, budget)

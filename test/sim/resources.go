@@ -34,10 +34,10 @@ func (r *round) checkResources() {
 	// The remembered answers of a member that has vanished last for a minute or two, and so do dead
 	// streams.
 	recent := len(r.where(func(p *process) bool { return p.life.to >= r.now()-2*time.Minute }))
-	connected := len(living) - 1
-	// After a takeover or a merge, the tallies hold up to three packed copies of each bucket for a day.
-	// They take about as much as the buckets themselves.
-	keyBytes := 2 * r.keyBytes
+	connected, keyBytes := len(living)-1, r.keyBytes
+	if r.mayHaveTallies { // up to three packed copies of each bucket, which take about as much as the bucket
+		keyBytes *= 2
+	}
 	if r.hasDeadStreams {
 		connected = 2 * recent
 	}

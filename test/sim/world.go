@@ -36,6 +36,7 @@ type world struct {
 	isSkewed       bool           // some clocks have made steps of their own
 	hasDeadStreams bool           // some streams have ended without a word to their other end
 	wasLongSlow    bool           // for a minute, so replicas have passed on and reported many requests to each other
+	mayHaveTallies bool           // some fault may have caused a takeover
 	keyBytes       int            // the most memory that the buckets of all keys so far can take
 	cuts           []*cut         // that last
 }
