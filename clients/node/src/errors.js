@@ -1,0 +1,63 @@
+/** @import * as api from "../types/index.js" */
+
+/** @implements {api.Denied} */
+class Denied extends Error {
+  name = "Denied";
+  /** @type {429} */
+  statusCode = 429;
+
+  /**
+   * @param {number | null} retryAfter
+   * @param {Record<string, string>} headers
+   */
+  constructor(retryAfter, headers = {}) {
+    const advice = retryAfter === null ? "waiting would not help" : `retry after ${retryAfter} s`;
+    super(`denied by a limit; ${advice}`);
+    this.retryAfter = retryAfter;
+    this.headers = headers;
+    // Without the header, an HTTP client would conclude that no wait helps.
+    if (retryAfter !== null) headers["retry-after"] ??= String(Math.max(1, Math.ceil(retryAfter)));
+  }
+}
+
+/** @implements {api.ShoalError} */
+class ShoalError extends Error {
+  name = "ShoalError";
+
+  /**
+   * @param {string} message
+   * @param {{cause?: unknown, httpStatus?: number, field?: string}} options
+   */
+  constructor(message, options = {}) {
+    super(message, options);
+    this.httpStatus = options.httpStatus; // Express would send a field named status to its client
+    this.field = options.field;
+  }
+}
+
+class Unreachable extends ShoalError {
+  name = "Unreachable";
+}
+
+/**
+ * Reports whether a call may succeed if it is repeated, as after a sidecar's restart.
+ * @param {unknown} error
+ */
+function isOutage(error) {
+  return error instanceof ShoalError && (error.httpStatus ?? 500) >= 500;
+}
+
+/**
+ * Reports a failure that no caller can act on.
+ * @param {string} consequence
+ * @param {unknown} error
+ */
+function warn(consequence, error) {
+  process.emitWarning(`${consequence}: ${error}`, "ShoalWarning");
+}
+
+exports.Denied = Denied;
+exports.isOutage = isOutage;
+exports.ShoalError = ShoalError;
+exports.Unreachable = Unreachable;
+exports.warn = warn;

@@ -1,0 +1,33 @@
+/** @typedef {Record<string, unknown>} Fields Those of a call's JSON body. */
+
+/**
+ * Returns a copy of a caller's fields, in the form that the JSON API takes. The sidecar checks them,
+ * and names a field that is wrong.
+ * @param {object} given
+ */
+function fieldsOf(given) {
+  /** @type {Fields} */
+  const fields = { ...given };
+  if (Number.isFinite(fields.key) || typeof fields.key === "bigint") fields.key = `${fields.key}`;
+  if ("cost" in fields) fields.cost = costOf(fields.cost);
+  return fields;
+}
+
+/** @param {unknown} cost */
+function costOf(cost) {
+  if (cost === undefined) return null; // JSON would drop it, and a failed lookup would cost 1
+  if (typeof cost === "bigint") return Number(cost);
+  return typeof cost === "number" && cost > 0 ? Math.ceil(cost) : cost;
+}
+
+/**
+ * Returns the body of a call that takes one charge or a list.
+ * @param {Fields[]} charges
+ */
+function bodyOf(charges) {
+  return charges.length === 1 ? charges[0] : { charges };
+}
+
+exports.bodyOf = bodyOf;
+exports.costOf = costOf;
+exports.fieldsOf = fieldsOf;

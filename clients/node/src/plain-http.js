@@ -1,0 +1,79 @@
+const { text } = require("node:stream/consumers");
+const { ShoalError, Unreachable } = require("./errors.js");
+
+/** @import { IncomingMessage } from "node:http" */
+/** @import { Call, Calls, Reply } from "./calls.js" */
+
+/** Closes an idle connection before a server does, which could happen during a call. */
+const IDLE_TIMEOUT = 4;
+
+/** Sends each call as a request. Connections have no cap, or waiters could hold up renewals. */
+class PlainHttp {
+  #endpoint;
+  #calls;
+  #agent;
+
+  /**
+   * @param {import("./endpoint.js").Endpoint} endpoint
+   * @param {Calls} calls
+   */
+  constructor(endpoint, calls) {
+    this.#endpoint = endpoint;
+    this.#calls = calls;
+    this.#agent = endpoint.newAgent({ keepAlive: true, timeout: IDLE_TIMEOUT * 1000 });
+  }
+
+  /** @param {Call[]} calls */
+  send(calls) {
+    // The agent would reuse a connection that the server has just closed.
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) {
+      if (socket?.readableEnded) socket.destroy();
+    }
+    for (const call of calls) this.#request(call);
+  }
+
+  /** @param {Call} call */
+  #request(call) {
+    const request = this.#endpoint.post(call.path, this.#agent);
+    let Failure = request.reusedSocket ? ShoalError : Unreachable;
+    /** @param {Error} cause */
+    const fail = (cause) => this.#calls.fail(call, cause, Failure);
+    call.hangUp = () => {
+      fail(new Error("timed out"));
+      request.destroy();
+    };
+    const connect = () => {
+      Failure = ShoalError;
+    };
+    if (!request.reusedSocket) request.on("socket", (socket) => socket.once("connect", connect));
+    request.on("response", (response) => {
+      connect();
+      text(response).then((body) => this.#calls.answer(call, replyOf(response, body)), fail);
+    });
+    request.on("error", fail).end(call.body);
+  }
+}
+
+/**
+ * @param {IncomingMessage} response
+ * @param {string} body
+ * @returns {Reply}
+ */
+function replyOf(response, body) {
+  /** @type {Record<string, string>} */
+  const headers = {};
+  for (const name of ["ratelimit-policy", "ratelimit", "retry-after"]) {
+    if (name in response.headers) headers[name] = String(response.headers[name]);
+  }
+  return { status: Number(response.statusCode), headers, answer: answerOf(body) };
+}
+
+/** @param {string} body It can be the page of a proxy, or of another server. */
+function answerOf(body) {
+  try {
+    if (body.trimStart().startsWith("{")) return JSON.parse(body);
+  } catch {}
+  return { foreign: body };
+}
+
+exports.PlainHttp = PlainHttp;

@@ -1,0 +1,61 @@
+const { Denied, ShoalError } = require("./errors.js");
+
+/** @import { Answer } from "../types/index.js" */
+/** @import { Reply } from "./calls.js" */
+
+/** The JSON API: it turns a reply that isn't a success into an error. */
+class Sidecar {
+  #transport;
+
+  /**
+   * @param {{send(path: string, body: string, timeout: number): Promise<Reply>}} transport
+   * @param {number} timeout That of a call that doesn't wait.
+   */
+  constructor(transport, timeout) {
+    this.#transport = transport;
+    this.timeout = timeout;
+  }
+
+  /**
+   * Makes one call, and never repeats it.
+   * @param {string} path
+   * @param {object} body
+   */
+  async post(path, body, timeout = this.timeout) {
+    const reply = await this.#transport.send(path, JSON.stringify(body), timeout);
+    if (isSuccess(path, reply)) return reply;
+    const { status, answer, headers } = reply;
+    if (status === 429 && answer.allowed === false) throw new Denied(answer.retry_after, headers);
+    throw new ShoalError(`${path}: Shoal answered ${status}: ${explain(status, answer)}`, {
+      httpStatus: status,
+      field: answer.field,
+    });
+  }
+}
+
+const ADMITTING_PATHS = new Set(["/take", "/peek", "/wait", "/acquire"]);
+
+/**
+ * A wrong URL can lead to a server that answers 200 to everything, which must admit nobody.
+ * @param {string} path
+ * @param {Reply} reply
+ */
+function isSuccess(path, { status, answer }) {
+  if (status === 202) return path === "/wait" && typeof answer.receipt === "string"; // a ticket
+  if (status !== 200 || answer.foreign !== undefined) return false;
+  return answer.allowed === true || !ADMITTING_PATHS.has(path);
+}
+
+/**
+ * @param {number} status
+ * @param {Answer} answer
+ */
+function explain(status, answer) {
+  const explanation = answer.detail ?? answer.reason;
+  if (status >= 400 && explanation) return explanation;
+  const body = JSON.stringify(answer.foreign ?? answer).slice(0, 200);
+  return `${body}, which is no answer of a sidecar; check the URL and any proxy`;
+}
+
+exports.ADMITTING_PATHS = ADMITTING_PATHS;
+exports.Sidecar = Sidecar;

@@ -1,0 +1,89 @@
+const { Unreachable } = require("./errors.js");
+const { Shoal } = require("./shoal.js");
+const { ADMITTING_PATHS, Sidecar } = require("./sidecar.js");
+
+/** @import * as api from "../types/index.js" */
+/** @import * as testing from "../types/testing.js" */
+/** @import { Reply } from "./calls.js" */
+
+/**
+ * The real client, with a script in place of its transport.
+ * @implements {testing.FakeShoal}
+ */
+class FakeShoal extends Shoal {
+  /** @type {api.Answer[]} */
+  calls = [];
+  /** @type {{rule: string, key: string | undefined, retryAfter: number | null}[]} */
+  #denials = [];
+  /** @type {Error | undefined} */
+  #failure;
+
+  constructor() {
+    super(new Sidecar({ send: async (path, body) => this.#reply(path, JSON.parse(body)) }, 1));
+  }
+
+  /** @type {testing.FakeShoal["deny"]} */
+  deny(rule, { key, retryAfter = 1 } = {}) {
+    this.#denials.unshift({ rule, key: key?.toString(), retryAfter });
+  }
+
+  /** @param {Error} error */
+  fail(error = new Unreachable("the fake sidecar isn't running")) {
+    this.#failure = error;
+  }
+
+  reset() {
+    this.calls.length = 0;
+    this.#denials = [];
+    this.#failure = undefined;
+  }
+
+  /**
+   * @override
+   * @type {api.Shoal["waitForTurn"]}
+   */
+  waitForTurn(options) {
+    return super.waitForTurn({ ...options, wait: 0 });
+  }
+
+  /**
+   * @override
+   * @type {api.Shoal["withSlot"]}
+   */
+  withSlot(options, work) {
+    return super.withSlot({ ...options, wait: 0 }, work);
+  }
+
+  /**
+   * @param {string} path
+   * @param {api.Answer} body
+   * @returns {Reply}
+   */
+  #reply(path, { wait: _, ...body }) {
+    /** @type {api.Answer[]} */
+    const charges = body.charges ?? [body];
+    this.calls.push(...charges.map(({ receipt, slot, ...charge }) => ({ path, ...charge })));
+    if (this.#failure) throw this.#failure;
+    const denial = this.#denials.find((d) => charges.some((charge) => concerns(d, charge)));
+    if (denial && ADMITTING_PATHS.has(path)) {
+      return {
+        status: 429,
+        headers: {},
+        answer: { allowed: false, retry_after: denial.retryAfter },
+      };
+    }
+    const answer = { allowed: true, delay: 0, receipt: "fake", slot: "fake" };
+    return { status: 200, headers: {}, answer };
+  }
+}
+
+/**
+ * @param {{rule: string, key: string | undefined}} denial
+ * @param {api.Answer} charge
+ */
+function concerns({ rule, key }, charge) {
+  if (rule !== charge.rule) return false;
+  return key === undefined || key === (charge.key ?? charge.address ?? charge.authorization);
+}
+
+exports.FakeShoal = FakeShoal;

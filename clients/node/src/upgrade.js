@@ -1,0 +1,37 @@
+const { after, cancel } = require("./time.js");
+
+const UPGRADE_TIMEOUT = 10;
+
+/**
+ * Opens a connection for a stream. It resolves to undefined after any failure, because plain HTTP
+ * then either works or tells each caller what is wrong. The connection keeps no process alive.
+ * @param {import("./endpoint.js").Endpoint} endpoint
+ * @returns {Promise<import("node:net").Socket | undefined>}
+ */
+function upgrade(endpoint) {
+  return new Promise((resolve) => {
+    const headers = { Connection: "Upgrade", Upgrade: "shoal" };
+    const request = endpoint.post("/stream", endpoint.newAgent(), headers);
+    const giveUp = () => {
+      cancel(timer);
+      request.destroy();
+      resolve(undefined);
+    };
+    const timer = after(UPGRADE_TIMEOUT, giveUp).unref();
+    request.on("socket", (socket) => socket.unref());
+    request.on("response", giveUp).on("error", giveUp);
+    request.on("upgrade", (response, socket, head) => {
+      cancel(timer);
+      // A proxy has another port. It must keep balancing single calls, so it gets no stream.
+      if (response.headers["shoal-client-port"] !== String(socket.localPort)) {
+        socket.destroy();
+        return resolve(undefined);
+      }
+      socket.unshift(head);
+      resolve(socket);
+    });
+    request.end();
+  });
+}
+
+exports.upgrade = upgrade;
