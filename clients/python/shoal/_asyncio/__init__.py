@@ -1,0 +1,1 @@
+"""AsyncShoal, with its event loops and connections."""

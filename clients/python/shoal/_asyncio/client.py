@@ -1,0 +1,112 @@
+"""The client for asyncio."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing
+from typing import Any, TypeVar, Unpack, cast
+
+from .._core.client import Client
+from .._core.decision import BaseDecision
+from .._core.leases import Lease
+from .._core.session import Session
+from .._fields import Charge, Fields, Subject, clean
+from .pool import Pool
+from .runtime import Loop
+
+F = TypeVar("F", bound=Callable[..., Awaitable[Any] | AsyncIterator[Any]])
+
+
+class AsyncDecision(BaseDecision):
+    """An allowed request."""
+
+    async def settle(self, cost: float | Sequence[float]) -> None:
+        """Like Decision.settle. It takes effect even if the task is cancelled meanwhile."""
+        await self._settle(cost)
+
+
+class AsyncShoal(Client):
+    """Shoal for asyncio. Tasks, event loops and forked processes may share it.
+
+    A task may be cancelled at any point. What its unfinished call is granted is then given back.
+    A method raises Denied if a limit denies the request, and ShoalError for other failures.
+    """
+
+    async def take(self, **charge: Unpack[Charge]) -> AsyncDecision:
+        """Charge a request. Under a leaky limit, return at its turn."""
+        charges = [clean(charge)]
+        return AsyncDecision(self, charges, await self._session().sidecar.take(charges))
+
+    async def take_all(self, charges: Sequence[Charge]) -> AsyncDecision:
+        """Make up to 16 charges, together or not at all."""
+        cleaned = [clean(charge) for charge in charges]
+        return AsyncDecision(self, cleaned, await self._session().sidecar.take(cleaned))
+
+    async def wait_for_turn(self, *, wait: float, **charge: Unpack[Charge]) -> AsyncDecision:
+        """Charge a call to a provider, and return at its turn, within wait seconds."""
+        cleaned = clean(charge)
+        return AsyncDecision(self, [cleaned], await self._session().wait_for_turn(cleaned, wait))
+
+    def slot(self, *, wait: float = 0, ttl: float = 10, **subject: Unpack[Subject]) -> "AsyncSlot":
+        """Hold a slot of a concurrency limit, after waiting for it for up to wait seconds.
+
+        Use the result with async with, or as a decorator. The event loop renews the slot. If it is
+        blocked, or this process dies, the slot is free after ttl, which is 1 to 3,600 seconds.
+        """
+        return AsyncSlot(self, clean(subject), wait, ttl)
+
+    async def block(self, *, seconds: float, **subject: Unpack[Subject]) -> None:
+        """Deny a key for some time, and pause the calls that wait for its turn."""
+        await self.call("/block", {**subject, "seconds": seconds})
+
+    async def call(self, path: str, body: Mapping[str, object]) -> dict[str, Any]:
+        """Make any call of the JSON API, such as /peek, /usage or /reset."""
+        return await self._call(path, body)
+
+    def _session(self) -> Session:
+        loop = asyncio.get_running_loop()
+        return self._sessions.get(loop) or self._new_session(loop)
+
+    def _new_session(self, loop: asyncio.AbstractEventLoop) -> Session:
+        for other in self._sessions.copy():
+            if cast(asyncio.AbstractEventLoop, other).is_closed():
+                self._sessions.pop(other, None)
+        runtime, pool = Loop(loop), Pool(loop, self._endpoint)
+        runtime.at_shutdown(pool.close)
+        return self._add_session(loop, runtime, pool)
+
+
+class AsyncSlot:
+    """Holds a slot during an async with statement, or each run of a decorated async def."""
+
+    def __init__(self, shoal: AsyncShoal, subject: Fields, wait: float, ttl: float) -> None:
+        self._shoal = shoal
+        self._request = subject, wait, ttl
+        self._held: list[tuple[Session, Lease]] = []  # one is as good as another
+
+    async def __aenter__(self) -> None:
+        session = self._shoal._session()
+        self._held.append((session, await session.acquire(*self._request)))
+
+    async def __aexit__(self, *exception: object) -> None:
+        session, lease = self._held.pop()
+        await session.leases.end(lease)
+
+    def __call__(self, function: F) -> F:
+        # Each run has its own AsyncSlot, because a lease belongs to one event loop.
+        async def call(*args: Any, **kwargs: Any) -> Any:
+            async with AsyncSlot(self._shoal, *self._request):
+                return await cast(Awaitable[Any], function(*args, **kwargs))
+
+        async def generate(*args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+            items = cast(AsyncGenerator[Any, None], function(*args, **kwargs))
+            async with AsyncSlot(self._shoal, *self._request), aclosing(items):
+                async for item in items:
+                    yield item
+
+        if inspect.isasyncgenfunction(function):
+            return cast(F, functools.wraps(function)(generate))
+        if inspect.iscoroutinefunction(inspect.unwrap(function, stop=inspect.iscoroutinefunction)):
+            return cast(F, functools.wraps(function)(call))
+        raise TypeError(f"AsyncShoal.slot can't limit the blocking {function!r}; use Shoal.slot")

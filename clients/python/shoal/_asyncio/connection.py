@@ -1,0 +1,234 @@
+"""A connection on an event loop, as a stream or with plain HTTP."""
+
+import asyncio
+import math
+from collections.abc import Callable
+from typing import Protocol, cast
+
+from .._errors import ShoalError
+from .._wire.endpoint import Endpoint
+from .._wire.idle import has_input
+from .._wire.plain import PlainWire
+from .._wire.reply import Wire, WireError
+from .._wire.stream import SILENCE_TIMEOUT, StreamWire
+from .call import Call
+
+_READ_SIZE = 16 << 10
+_TIMEOUT_PRECISION = 0.01  # calls that time out within this period share a sweep
+
+
+class Owner(Protocol):
+    def send(self, call: Call) -> None:
+        """Find another connection for a call that the sidecar hasn't looked at."""
+
+    def note_upgrade(self, has_succeeded: bool) -> None: ...
+
+    def note_idle(self, connection: "Connection") -> None: ...
+
+    def note_closed(self, connection: "Connection") -> None: ...
+
+
+class Connection(asyncio.BufferedProtocol):
+    """Takes calls from the start, and holds them back until it is open.
+
+    Each call is ended with a reply or an error by its deadline, or handed back to the owner.
+    """
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, endpoint: Endpoint, owner: Owner, is_stream: bool
+    ) -> None:
+        self.is_stream = is_stream
+        self._loop = loop
+        self._endpoint = endpoint
+        self._owner = owner
+        self._wire: Wire = PlainWire(endpoint)
+        self._buffer = memoryview(bytearray(_READ_SIZE))
+        self._transport: asyncio.Transport | None = None  # set once connected
+        self._descriptor = -1
+        self._is_open = False  # calls may be written
+        self._is_retired = False  # takes no new calls, and closes after the last one
+        self._is_closed = False
+
+        self._unsent: list[Call] = []
+        self._sent: dict[int, Call] = {}  # the unanswered ones, by number
+        self._next_number = 0
+        self._silent_since = loop.time()
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_due = math.inf
+        self._opening = loop.create_task(self._open())
+        self._opening.add_done_callback(self._close_unless_open)
+
+    def is_usable(self) -> bool:
+        """Report whether it takes another call. If not, it never will."""
+        if self._unsent or self._is_retired or not self._is_open:
+            return not self._is_retired
+        if self._sent:
+            is_suspect = self._loop.time() - self._silent_since > SILENCE_TIMEOUT
+        else:
+            is_suspect = has_input(self._descriptor)  # a blocked loop hasn't seen the end yet
+        if is_suspect:
+            self._retire()
+        return not is_suspect
+
+    def send(self, call: Call) -> None:
+        self._unsent.append(call)
+        if call.deadline < self._timer_due:
+            self._set_timer(call.deadline)
+        if len(self._unsent) > 1 or not self._is_open:
+            return
+        if self._sent:
+            self._loop.call_soon(self._flush)  # the calls of one turn of the loop share a write
+        else:
+            self._flush()
+
+    def close(
+        self, cause: object, error: Callable[[str, object], ShoalError] | None = None
+    ) -> None:
+        """Hang up, and fail all calls."""
+        if self._is_closed:
+            return
+        self._is_closed = self._is_retired = True
+        self._opening.cancel()
+        if self._timer:
+            self._timer.cancel()
+        if self._transport:
+            self._transport.abort()
+        self._owner.note_closed(self)
+        for call in [*self._sent.values(), *self._unsent]:
+            call.end((error or self._endpoint.no_answer)(call.path, cause))
+        self._sent, self._unsent = {}, []
+
+    # Opening
+
+    async def _open(self) -> None:
+        try:
+            await self._connect()
+        except OSError as error:
+            self.close(error, None if self._transport else self._endpoint.unreachable)
+            return
+        if self.is_stream:
+            await self._upgrade()
+        else:
+            self._begin()
+
+    async def _connect(self) -> None:
+        host, port = self._endpoint.host, self._endpoint.port
+        self._transport, _ = await self._loop.create_connection(lambda: self, host, port)
+        self._descriptor = self._transport.get_extra_info("socket").fileno()
+        if self._endpoint.is_tls:
+            self._transport = await self._loop.start_tls(
+                self._transport, self, self._endpoint.tls, server_hostname=host
+            )
+
+    async def _upgrade(self) -> None:
+        transport = cast(asyncio.Transport, self._transport)
+        self._wire = wire = StreamWire(transport.get_extra_info("sockname")[1])
+        transport.write(wire.upgrade(self._endpoint))
+        await asyncio.sleep(SILENCE_TIMEOUT)
+        self._lose("timed out")
+
+    def _close_unless_open(self, opening: asyncio.Task[None]) -> None:
+        if not self._is_open:  # a task can be cancelled before its first line
+            self.close("cancelled" if opening.cancelled() else opening.exception())
+
+    def _begin(self) -> None:
+        self._is_open = True
+        self._flush()
+
+    # Writing and reading
+
+    def _flush(self) -> None:
+        if not self._unsent or not self._transport:
+            return
+        if not self._sent:
+            self._silent_since = self._loop.time()
+        lines = []
+        for call in self._unsent:
+            lines.append(self._wire.encode(call.path, call.body))
+            self._sent[self._next_number] = call
+            self._next_number += 1
+        self._unsent.clear()
+        self._transport.write(b"".join(lines))
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._buffer  # data_received would allocate 256 KB for each read
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._read(bytes(self._buffer[:nbytes]))
+
+    def eof_received(self) -> None:
+        self._read(b"")  # may complete a response that has no length
+        self._lose("the connection has ended")
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._lose(exc or "the connection has ended")
+
+    def _read(self, data: bytes) -> None:
+        try:
+            replies = self._wire.decode(data)
+        except WireError as error:
+            self._lose(error)
+            return
+        self._silent_since = self._loop.time()
+        for reply in replies:
+            if call := self._sent.pop(reply["call"], None):  # or it has timed out
+                call.end(reply)
+        if not self._is_open and isinstance(self._wire, StreamWire) and self._wire.is_upgraded:
+            self._opening.cancel()
+            self._owner.note_upgrade(has_succeeded=True)
+            self._begin()
+        if self._is_retired or self._wire.accepted is not None:
+            self._retire()
+        elif replies and not self.is_stream:
+            self._owner.note_idle(self)
+
+    # Ending
+
+    def _lose(self, cause: object) -> None:
+        if self._is_closed:
+            return
+        if self.is_stream and not self._is_open:
+            self._owner.note_upgrade(has_succeeded=False)
+        if self.is_stream:
+            self._is_retired = True
+            self._hand_back()
+        self.close(cause)
+
+    def _retire(self) -> None:
+        self._is_retired = True
+        self._hand_back()
+        if not self._sent:
+            self.close("retired")
+
+    def _hand_back(self) -> None:
+        accepted = self._next_number if self._wire.accepted is None else self._wire.accepted
+        ignored = [self._sent.pop(number) for number in list(self._sent) if number >= accepted]
+        calls, self._unsent = ignored + self._unsent, []
+        for call in calls:
+            self._owner.send(call)
+
+    def _set_timer(self, due: float) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer, self._timer_due = self._loop.call_at(due, self._expire), due
+
+    def _expire(self) -> None:
+        """Fail the calls that are overdue. One timer serves all calls."""
+        self._timer, self._timer_due = None, math.inf
+        now = self._loop.time()
+        error = self._endpoint.no_answer if self._transport else self._endpoint.unreachable
+        overdue = [call for call in (*self._sent.values(), *self._unsent) if call.deadline <= now]
+        for call in overdue:
+            call.end(error(call.path, "timed out"))
+        self._sent = {number: call for number, call in self._sent.items() if call.deadline > now}
+        self._unsent = [call for call in self._unsent if call.deadline > now]
+        if deadlines := [call.deadline for call in (*self._sent.values(), *self._unsent)]:
+            self._set_timer(max(min(deadlines), now + _TIMEOUT_PRECISION))
+        if overdue:
+            self._give_up()
+
+    def _give_up(self) -> None:
+        if self._transport and not self._is_open:
+            self._lose("timed out")
+        else:
+            self._retire()

@@ -1,0 +1,1 @@
+"""Shoal, with its threads and sockets."""

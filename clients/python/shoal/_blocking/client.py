@@ -1,0 +1,116 @@
+"""The client for threads, forked workers and gevent."""
+
+import functools
+import inspect
+import os
+from collections.abc import Callable, Generator, Mapping, Sequence
+from typing import Any, ParamSpec, TypeVar, Unpack, cast
+
+from .._core.client import Client
+from .._core.decision import BaseDecision
+from .._core.leases import Lease
+from .._core.runtime import run
+from .._core.session import Session
+from .._fields import Charge, Fields, Subject, clean
+from .pool import Pool
+from .runtime import Threads
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Decision(BaseDecision):
+    """An allowed request."""
+
+    def settle(self, cost: float | Sequence[float]) -> None:
+        """Replace the charge with the true cost, rounded up. A cost of 0 refunds it.
+
+        After take_all, give one cost for all charges, or one for each. The work is done by
+        now, so a failure is only logged, and the estimate may stay charged.
+        """
+        run(self._settle(cost))
+
+
+class Shoal(Client):
+    """A client, which threads and forked processes may share. Its methods block.
+
+    A method raises Denied if a limit denies the request, and ShoalError for other failures.
+    """
+
+    def take(self, **charge: Unpack[Charge]) -> Decision:
+        """Charge a request. Under a leaky limit, return at its turn."""
+        charges = [clean(charge)]
+        return Decision(self, charges, run(self._session().sidecar.take(charges)))
+
+    def take_all(self, charges: Sequence[Charge]) -> Decision:
+        """Make up to 16 charges, together or not at all."""
+        cleaned = [clean(charge) for charge in charges]
+        return Decision(self, cleaned, run(self._session().sidecar.take(cleaned)))
+
+    def wait_for_turn(self, *, wait: float, **charge: Unpack[Charge]) -> Decision:
+        """Charge a call to a provider, and return at its turn, within wait seconds."""
+        cleaned = clean(charge)
+        return Decision(self, [cleaned], run(self._session().wait_for_turn(cleaned, wait)))
+
+    def slot(self, *, wait: float = 0, ttl: float = 10, **subject: Unpack[Subject]) -> "Slot":
+        """Hold a slot of a concurrency limit, after waiting for it for up to wait seconds.
+
+        Use the result in a with statement, or as a decorator. A thread renews the slot. If this
+        process dies or freezes, the slot is free after ttl, which is 1 to 3,600 seconds.
+        """
+        return Slot(self, clean(subject), wait, ttl)
+
+    def block(self, *, seconds: float, **subject: Unpack[Subject]) -> None:
+        """Deny a key for some time, and pause the calls that wait for its turn."""
+        self.call("/block", {**subject, "seconds": seconds})
+
+    def call(self, path: str, body: Mapping[str, object]) -> dict[str, Any]:
+        """Make any call of the JSON API, such as /peek, /usage or /reset."""
+        return run(self._call(path, body))
+
+    def _session(self) -> Session:
+        process = os.getpid()  # a forked child must not read its parent's replies
+        return self._sessions.get(process) or self._new_session(process)
+
+    def _new_session(self, process: int) -> Session:
+        for ancestor in self._sessions.copy().keys() - {process}:  # its ID may be used again
+            self._sessions.pop(ancestor, None)
+        return self._add_session(process, Threads(), Pool(self._endpoint))
+
+
+class Slot:
+    """Holds a slot during a with statement, or each run of a decorated function or generator."""
+
+    def __init__(self, shoal: Shoal, subject: Fields, wait: float, ttl: float) -> None:
+        self._shoal = shoal
+        self._request = subject, wait, ttl
+        self._held: list[tuple[int, Session, Lease]] = []  # one is as good as another
+
+    def __enter__(self) -> None:
+        session = self._shoal._session()
+        self._held.append((os.getpid(), session, run(session.acquire(*self._request))))
+
+    def __exit__(self, *exception: object) -> None:
+        process, session, lease = self._held.pop()
+        if process == os.getpid():  # a forked child leaves the slot to its parent
+            session.leases.end(lease)
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        advice = f"Shoal.slot can't limit the asynchronous {function!r}; use AsyncShoal.slot"
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(advice)
+
+        def call(*args: P.args, **kwargs: P.kwargs) -> T:
+            with self:
+                result = function(*args, **kwargs)
+            if inspect.iscoroutine(result):  # another decorator has hidden an async def
+                result.close()
+                raise TypeError(advice)
+            return result
+
+        def generate(*args: P.args, **kwargs: P.kwargs) -> Generator[Any, Any, Any]:
+            with self:
+                return (yield from cast(Generator[Any, Any, Any], function(*args, **kwargs)))
+
+        wrapper = generate if inspect.isgeneratorfunction(function) else call
+        return cast(Callable[P, T], functools.wraps(function)(wrapper))

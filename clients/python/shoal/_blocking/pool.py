@@ -1,0 +1,108 @@
+"""The Transport of Shoal, with a connection for each concurrent caller."""
+
+import socket
+import threading
+import time
+from collections import deque
+from contextlib import suppress
+
+from .._errors import ShoalError
+from .._wire.endpoint import Endpoint
+from .._wire.reply import Reply, WireError
+from .._wire.stream import SILENCE_TIMEOUT, Upgrades
+from .connection import Connection, is_interruption, time_left
+
+
+class Pool:
+    """Reuses connections. Their number has no cap, or waiters could hold up renewals."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+        self._upgrades = Upgrades()
+        self._idle: deque[Connection] = deque()
+
+    def start(self, path: str, body: str, timeout: float) -> "_Call":
+        return _Call(self, path, body, time.monotonic() + timeout)
+
+    def exchange(self, path: str, body: str, deadline: float) -> Reply:
+        try:
+            while True:
+                connection = self._reuse() or self._open(path, deadline)
+                try:
+                    reply = connection.exchange(path, body, deadline)
+                except BaseException:  # also a job's timeout: no other call may get this reply
+                    connection.close()
+                    raise
+                self._idle.append(connection)
+                if reply:
+                    return reply
+        except (OSError, WireError) as error:
+            if is_interruption(error, deadline):
+                raise
+            raise self._endpoint.no_answer(path, error) from error
+
+    def _reuse(self) -> Connection | None:
+        if self._upgrades.are_refused and self._upgrades.claim_try():
+            threading.Thread(target=self._try_upgrade, name="shoal", daemon=True).start()
+        while True:
+            try:
+                connection = self._idle.pop()
+            except IndexError:
+                return None
+            if connection.is_usable():
+                return connection
+            connection.close()
+
+    def _open(self, path: str, deadline: float) -> Connection:
+        stream = None if self._upgrades.are_refused else self._open_stream(path, deadline)
+        return stream or self._connect(path, deadline)
+
+    def _open_stream(self, path: str, deadline: float) -> Connection | None:
+        connection = self._connect(path, deadline)
+        deadline = min(deadline, time.monotonic() + SILENCE_TIMEOUT)
+        try:
+            connection.upgrade(deadline)
+        except (OSError, WireError) as error:
+            connection.close()
+            if is_interruption(error, deadline):
+                raise
+            self._upgrades.note_refusal()
+            return None
+        return connection
+
+    def _try_upgrade(self) -> None:
+        with suppress(OSError, ShoalError):
+            if stream := self._open_stream("/stream", time.monotonic() + SILENCE_TIMEOUT):
+                self._upgrades.note_success()
+                self._idle = deque([stream])
+
+    def _connect(self, path: str, deadline: float) -> Connection:
+        timeout = time_left(deadline)
+        try:
+            connected = socket.create_connection(
+                (self._endpoint.host, self._endpoint.port), timeout
+            )
+        except OSError as error:
+            if is_interruption(error, deadline):
+                raise
+            raise self._endpoint.unreachable(path, error) from error
+        connection = Connection(self._endpoint, connected)
+        connection.prepare(deadline)
+        return connection
+
+
+class _Call:
+    """Is made when its reply is first asked for. An interruption hangs up on it."""
+
+    def __init__(self, pool: Pool, path: str, body: str, deadline: float) -> None:
+        self._pool = pool
+        self._request: tuple[str, str, float] | None = path, body, deadline
+        self._reply: Reply | None = None
+
+    async def reply(self) -> Reply:
+        request, self._request = self._request, None
+        if request:
+            self._reply = self._pool.exchange(*request)
+        if self._reply is None:
+            raise ShoalError("the call has ended without a reply")
+        return self._reply

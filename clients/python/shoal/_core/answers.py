@@ -1,0 +1,41 @@
+"""What a reply means."""
+
+import math
+
+from .._errors import Denied, ShoalError
+from .._fields import Fields
+from .._wire.reply import Reply
+
+ADMITTING_PATHS = frozenset({"/take", "/peek", "/wait", "/acquire"})
+
+
+def answer_of(path: str, reply: Reply) -> Fields:
+    """Return the answer to a call that has succeeded, or raise Denied or ShoalError."""
+    status, answer = reply["status"], reply["answer"]
+    if status == 200:
+        if path in ADMITTING_PATHS and not _admits(answer):
+            raise ShoalError(f"{path}: this is no answer of Shoal: {answer!s:.200}", status)
+        return answer
+    if status == 429 and answer.get("allowed") is False:
+        raise denial(answer.get("retry_after"), headers_of(reply))
+    detail = answer.get("detail") or answer.get("reason") or f"{answer!s:.200}"
+    raise ShoalError(f"{path}: Shoal answered {status}: {detail}", status)
+
+
+def _admits(answer: Fields) -> bool:
+    return answer.get("allowed") is True and isinstance(answer.get("delay"), (int, float))
+
+
+def denial(retry_after: float | None, headers: dict[str, str]) -> Denied:
+    if retry_after is not None:  # a missing header would say that no wait helps
+        headers.setdefault("Retry-After", str(max(1, math.ceil(retry_after))))
+    return Denied(retry_after, headers)
+
+
+def headers_of(reply: Reply) -> dict[str, str]:
+    return {name.title(): value for name, value in reply["headers"].items()}
+
+
+def rejected_field(reply: Reply) -> object:
+    """Return the field for which the sidecar has rejected a call, or None."""
+    return reply["answer"].get("field") if reply["status"] == 400 else None

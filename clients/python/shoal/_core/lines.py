@@ -1,0 +1,37 @@
+"""Lines of the callers that wait for the same key."""
+
+import threading
+from collections import OrderedDict
+from collections.abc import Hashable
+from itertools import islice
+
+from .runtime import Event
+
+# The callers of a line that may ask the sidecar at once. More would use up its room for waiters,
+# and if this process were killed, all the turns that they have booked would go unused.
+FRONT_SIZE = 32
+
+
+class Lines:
+    """Sets each caller's event when that caller reaches the front of its line."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lines: dict[Hashable, OrderedDict[Event, None]] = {}
+
+    def join(self, name: Hashable, caller: Event) -> bool:
+        """Add a caller, and report whether it is at the front already."""
+        with self._lock:
+            line = self._lines.setdefault(name, OrderedDict())
+            line[caller] = None
+            return len(line) <= FRONT_SIZE
+
+    def leave(self, name: Hashable, caller: Event) -> None:
+        """Remove a caller, if it is in the line."""
+        with self._lock:
+            line = self._lines.pop(name, OrderedDict())
+            line.pop(caller, None)
+            if line:
+                self._lines[name] = line
+            for last_of_front in islice(line, FRONT_SIZE - 1, FRONT_SIZE):
+                last_of_front.set()

@@ -1,0 +1,24 @@
+"""The state of a client in one process, or on one event loop."""
+
+from .._fields import Fields
+from .._wire.reply import Reply
+from .leases import Lease, Leases
+from .lines import Lines
+from .runtime import Runtime, Transport
+from .sidecar import Sidecar
+from .waits import SlotWait, TurnWait
+
+
+class Session:
+    def __init__(self, runtime: Runtime, transport: Transport, timeout: float) -> None:
+        self.sidecar = Sidecar(runtime, transport, timeout)
+        self.leases = Leases(self.sidecar)
+        self._lines = Lines()
+
+    async def wait_for_turn(self, charge: Fields, wait: float) -> Reply:
+        return await TurnWait(self.sidecar, self._lines, charge, wait).run()
+
+    async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:
+        """Take a slot, which the caller must pass to leases.end."""
+        reply = await SlotWait(self.sidecar, self._lines, subject, wait, ttl).run()
+        return self.leases.begin({**subject, "slot": reply["answer"]["slot"]}, ttl)

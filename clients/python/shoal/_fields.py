@@ -1,0 +1,69 @@
+"""The fields of a call, as users write them and as the JSON API wants them."""
+
+import math
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from numbers import Real
+from typing import Any, Required, TypedDict
+from uuid import UUID
+
+from ._errors import ShoalError
+
+Fields = dict[str, Any]
+
+
+class Subject(TypedDict, total=False):
+    """A rule, and whom it counts. Give one of key, address and authorization."""
+
+    rule: Required[str]
+    key: str | int | UUID
+    address: str | None  # frameworks have None for an unknown client, which raises ShoalError
+    authorization: str
+    plan: str
+    limit: str  # such as "500/minute", in place of the rule's count and burst
+
+
+class Charge(Subject, total=False):
+    """A subject with a cost in tokens, which defaults to 1. A fraction is rounded up."""
+
+    cost: float
+
+
+class SlotRequest(Subject, total=False):
+    """The arguments of Shoal.slot."""
+
+    wait: float
+    ttl: float
+
+
+def clean(fields: Mapping[str, object]) -> Fields:
+    """Return a copy of fields that JSON can carry, or raise a ShoalError that names the field."""
+    cleaned = dict(fields)
+    for name, value in fields.items():
+        if not isinstance(value, str):
+            cleaned[name] = clean_value(name, value)
+    return cleaned
+
+
+def clean_value(name: str, value: object) -> object:
+    """Convert what has an obvious meaning. The sidecar judges the result."""
+    if value is None or isinstance(value, (str, bool)):
+        return value
+    if name == "charges" and isinstance(value, Sequence):
+        return [clean(charge) for charge in value]
+    if name == "key" and isinstance(value, UUID):
+        return str(value)
+    if isinstance(value, int):
+        return str(value) if name == "key" else value
+    if not isinstance(value, (Real, Decimal)) or not math.isfinite(value):
+        raise ShoalError(f"{name}: got {value!r}; give a text or a finite number")
+    if name == "key":
+        return str(value)
+    if name == "cost":
+        return math.ceil(value) if float(value) > 0 else math.floor(value)  # -0.5 isn't free
+    return float(value)
+
+
+def body_of(charges: Sequence[Fields]) -> Fields:
+    """Return the body of /take or /settle."""
+    return charges[0] if len(charges) == 1 else {"charges": charges}

@@ -1,0 +1,15 @@
+"""The header Retry-After of a provider."""
+
+import time
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
+
+
+def retry_after(header: str | None) -> float:
+    """Return the pause that a provider's Retry-After asks for, within 1 to 60 seconds."""
+    text = (header or "").strip()
+    seconds = 0.0
+    with suppress(ValueError):  # missing or malformed
+        is_date = text[:1].isalpha()
+        seconds = parsedate_to_datetime(text).timestamp() - time.time() if is_date else float(text)
+    return min(max(1, seconds), 60)

@@ -1,0 +1,42 @@
+"""Where the sidecar is."""
+
+import ssl
+from functools import cached_property
+from urllib.parse import quote, urlsplit
+
+from .._errors import ShoalError, Unreachable
+from .reply import WireError
+
+
+class Endpoint:
+    def __init__(self, url: str, token: str) -> None:
+        self._url = url.strip().rstrip("/")
+        parts = urlsplit(self._url)
+        if parts.scheme not in ("http", "https") or not parts.hostname or "@" in parts.netloc:
+            raise ValueError(f"Shoal's URL is {url!r}; write it like http://127.0.0.1:7480")
+        token = token.strip()
+        if not token.isprintable():
+            raise ValueError("Shoal's token has a line break or a control character; remove it")
+        self.is_tls = parts.scheme == "https"
+        self.host = parts.hostname
+        self.port = parts.port or (443 if self.is_tls else 80)
+        self._prefix = quote(parts.path, safe="/%")
+        self._headers = f"Host: {parts.netloc}\r\nShoal-Token: {token}\r\n"
+
+    @cached_property
+    def tls(self) -> ssl.SSLContext:
+        return ssl.create_default_context()
+
+    def request(self, path: str, headers: str, body: str = "") -> bytes:
+        """Return a POST request. Each of the headers ends with CRLF, and body is ASCII."""
+        return (
+            f"POST {self._prefix}{path} HTTP/1.1\r\n"
+            f"{self._headers}{headers}Content-Length: {len(body)}\r\n\r\n{body}"
+        ).encode()
+
+    def unreachable(self, path: str, cause: object) -> Unreachable:
+        return Unreachable(f"{path}: no connection to {self._url}: {cause}")
+
+    def no_answer(self, path: str, cause: object) -> ShoalError:
+        status = cause.http_status if isinstance(cause, WireError) else None
+        return ShoalError(f"{path}: no answer from Shoal at {self._url}: {cause}", status)

@@ -1,0 +1,108 @@
+"""A fake sidecar for the tests of an application.
+
+with fake(shoal) as sidecar:
+    sidecar.deny("api", key="alice")
+    assert client.get("/").status_code == 429
+"""
+
+import json
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+from unittest.mock import patch
+from uuid import UUID
+
+from ._asyncio.client import AsyncShoal
+from ._blocking.client import Shoal
+from ._core.answers import ADMITTING_PATHS
+from ._core.leases import Lease
+from ._core.runtime import Runtime, Transport
+from ._core.session import Session
+from ._errors import ShoalError, Unreachable
+from ._fields import Fields
+from ._wire.reply import Reply
+
+__all__ = ["FakeSidecar", "fake"]
+
+
+class FakeSidecar:
+    """Allows everything until told otherwise. It counts nothing, and nobody waits for it."""
+
+    def __init__(self) -> None:
+        # The path and the fields of each charge or other call, as in
+        # {"path": "/take", "rule": "api", "key": "alice"}.
+        self.calls: list[dict[str, Any]] = []
+        self._denials: dict[tuple[str, str | None], float | None] = {}
+        self._failure: ShoalError | None = None
+
+    def deny(
+        self, rule: str, *, key: str | int | UUID | None = None, retry_after: float | None = 1
+    ) -> None:
+        """Deny a rule from now on: for all, or for one key, address or authorization."""
+        self._denials[rule, None if key is None else str(key)] = retry_after
+
+    def fail(self, error: ShoalError | None = None) -> None:
+        """Fail all calls from now on, by default with Unreachable."""
+        self._failure = error or Unreachable("the fake sidecar isn't running")
+
+    def reset(self) -> None:
+        """Forget the calls, and allow everything again."""
+        self.calls.clear()
+        self._denials.clear()
+        self._failure = None
+
+    def _reply(self, path: str, body: Fields) -> Reply:
+        charges = body.get("charges", [body])
+        for charge in charges:
+            shown = {name: charge[name] for name in charge.keys() - {"wait", "receipt", "slot"}}
+            self.calls.append({"path": path, **shown})
+        if self._failure and path != "/release":  # which would be repeated for seconds
+            raise self._failure
+        for charge in charges if path in ADMITTING_PATHS else []:
+            key = charge.get("key") or charge.get("address") or charge.get("authorization")
+            for denied in (charge["rule"], key), (charge["rule"], None):
+                if denied in self._denials:
+                    denial = {"allowed": False, "retry_after": self._denials[denied]}
+                    return {"call": 0, "status": 429, "headers": {}, "answer": denial}
+        answer: Fields = {"allowed": True, "delay": 0, "receipt": "fake", "slot": "fake"}
+        if "charges" in body:
+            answer["charges"] = [answer.copy() for _ in charges]
+        return {"call": 0, "status": 200, "headers": {}, "answer": answer}
+
+
+@contextmanager
+def fake(*clients: Shoal | AsyncShoal) -> Iterator[FakeSidecar]:
+    """Connect clients to one FakeSidecar, also for the middleware and decorators that use them."""
+    sidecar = FakeSidecar()
+
+    def make_session(runtime: Runtime, transport: Transport, timeout: float) -> Session:
+        return _Session(runtime, _Transport(sidecar), timeout)
+
+    with ExitStack() as patches:
+        for client in clients:
+            patches.enter_context(patch.multiple(client, _make_session=make_session, _sessions={}))
+        yield sidecar
+
+
+class _Session(Session):
+    async def wait_for_turn(self, charge: Fields, wait: float) -> Reply:
+        return await super().wait_for_turn(charge, 0)
+
+    async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:
+        return await super().acquire(subject, 0, ttl)
+
+
+class _Transport:
+    def __init__(self, sidecar: FakeSidecar) -> None:
+        self._sidecar = sidecar
+
+    def start(self, path: str, body: str, timeout: float) -> "_Call":
+        return _Call(self._sidecar._reply(path, json.loads(body)))
+
+
+class _Call:
+    def __init__(self, reply: Reply) -> None:
+        self._reply = reply
+
+    async def reply(self) -> Reply:
+        return self._reply
