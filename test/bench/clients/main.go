@@ -57,7 +57,7 @@ func main() {
 	flag.StringVar(&o.rule, "rule", "1000000/hour", "Shoal's rate limit, which must deny nothing")
 	flag.StringVar(&o.sidecarProgram, "sidecar", "", "a build of cmd/shoal (default: that of this checkout)")
 	flag.StringVar(&o.nodeClient, "node-client", "../../clients/node", "the package or file of the client for Node.js")
-	flag.StringVar(&o.pythonPath, "python-path", "../../clients/python/src", "the directory from which Python imports shoal")
+	flag.StringVar(&o.pythonPath, "python-path", "../../clients/python", "the directory from which Python imports shoal")
 	flag.Func("only", "a regular expression that selects rows by their names", func(text string) (err error) {
 		o.only, err = regexp.Compile(text)
 		return err
