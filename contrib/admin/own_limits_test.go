@@ -178,7 +178,7 @@ func TestLimitOfZeroHasOneRow(t *testing.T) {
 	s, serve := withTenants(t)
 	serve("barred", 2)
 	page := s.browse("/peek", form("key", "barred"))
-	s.want(page, "Its last request at this replica brought 0 per hour fixed.")
+	s.want(page, "last request at this replica brought 0 per hour fixed.")
 	s.wantNot(page, "Check for a typo")
 	if rows := strings.Count(page.Body.String(), `class="bucket"`); rows != 1 {
 		t.Errorf("the lookup has %d rows, want 1", rows)

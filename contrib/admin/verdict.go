@@ -56,12 +56,12 @@ func describeLastCount(t target, usual *bucket.Rule, usage bucket.Usage, mode bu
 		text += " The rule's usual limit is " + formatLimits(usual.Limits()) + "."
 	}
 	if t.lastLimits != nil && !slices.Equal(t.lastLimits, t.Rule.Limits()) {
-		status, text = unclear, text+" Its last request at this replica brought "+formatLimits(t.lastLimits)+"."
+		status, text = unclear, text+" The key's last request at this replica brought "+formatLimits(t.lastLimits)+"."
 	}
 	if mode == bucket.Shadow {
 		return status, "Allowed, because the rule is in shadow mode. " + text
 	}
-	return status, text + " Its next request may bring another limit."
+	return status, text + " The key's next request may bring another limit."
 }
 
 // describeSlots describes the usage of a concurrency limit.

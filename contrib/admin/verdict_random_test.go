@@ -75,7 +75,7 @@ func (w *tenantWorld) drawLimits(shapes []string) bucket.Change {
 	var parts []string
 	for _, shape := range shapes {
 		count := []int{0, 2, 5, 10, 50, 200}[w.Random.IntN(6)]
-		if count == 0 {
+		if namesBurst := count > 0 && w.Random.IntN(2) == 0; !namesBurst {
 			shape = strings.TrimSuffix(shape, " burst 4")
 		}
 		parts = append(parts, fmt.Sprintf(shape, count))
@@ -133,7 +133,8 @@ func (w *tenantWorld) judge(key string) {
 			w.Fatalf("POST /peek %v = %s, want one bucket", f, response.Body)
 		}
 		r := got.Buckets[0]
-		canKnow := f.Has("limit") || len(w.own) == 0 || key == "excepted"
+		keepsOwnBurst := strings.Contains(w.shapes[0], "burst") // unless the exception names one
+		canKnow := f.Has("limit") || len(w.own) == 0 || key == "excepted" && !keepsOwnBurst
 		if isShadow := strings.Contains(r.Verdict, "shadow mode"); canKnow && r.Decision == nil && !isShadow || strings.Contains(r.Verdict, "Unknown") {
 			w.Errorf("POST /peek %v has no verdict, but can know: %s", f, r.Verdict)
 		}
