@@ -18,8 +18,7 @@ spec:
   publishNotReadyAddresses: true # a replica must find the others before it is ready
   selector: {app: shoal}
   ports:
-    - {name: peers, port: 7946, targetPort: peers, protocol: TCP}
-    - {name: peers-udp, port: 7946, targetPort: peers-udp, protocol: UDP}
+    - {name: peers, port: 7946, protocol: TCP}
 ---
 # The second seed. A DNS cache can keep old addresses of shoal-peers, or "no such name", for 30 s. This
 # Service has one address that never changes, and routes to any replica.
@@ -32,7 +31,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {app: shoal}
   ports:
-    - {name: peers, port: 7946, targetPort: peers, protocol: TCP}
+    - {name: peers, port: 7946, protocol: TCP}
 ---
 apiVersion: v1
 kind: Service
@@ -108,8 +107,6 @@ spec:
             - {name: GOMEMLIMIT, value: 450MiB} # 90 % of the memory limit
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
-            - {name: peers, containerPort: 7946, protocol: TCP}
-            - {name: peers-udp, containerPort: 7946, protocol: UDP}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 1
@@ -182,6 +179,6 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app: shoal}
-      ports:
-        - {port: peers, protocol: TCP}
-        - {port: peers-udp, protocol: UDP}
+      ports: # by number, because "kubectl apply" can lose one of two container ports with the same number
+        - {port: 7946, protocol: TCP}
+        - {port: 7946, protocol: UDP}
