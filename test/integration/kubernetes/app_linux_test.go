@@ -26,14 +26,19 @@ type app struct {
 	service   string // the URL for clients
 }
 
-// apply applies a manifest in a new namespace, so no DNS cache knows its names yet. It returns as
-// soon as Kubernetes calls three pods ready.
-func apply(t *testing.T, workload string, manifest ...string) app {
+// newApp makes a namespace with Shoal's secret. No DNS cache knows its names yet.
+func newApp(t *testing.T, workload string) app {
 	a := app{T: t, namespace: "test-" + strings.ToLower(rand.Text()[:8]), workload: workload}
 	a.kubectl("create", "namespace", a.namespace)
 	t.Cleanup(a.remove)
 	a.kubectl("label", "namespace", a.namespace, "pod-security.kubernetes.io/enforce=restricted")
 	a.createSecret("shoal")
+	return a
+}
+
+// apply applies a manifest in a new namespace. It returns as soon as Kubernetes calls three pods ready.
+func apply(t *testing.T, workload string, manifest ...string) app {
+	a := newApp(t, workload)
 	a.kubectl(append([]string{"apply", "--validate=strict"}, manifest...)...)
 	a.service = "http://" + a.kubectl("get", "service", "shoal", "-o", "jsonpath={.spec.clusterIP}")
 	a.kubectl("wait", "--for=jsonpath={.status.readyReplicas}=3", workload, "--timeout="+program.WaitTimeout.String())

@@ -5,7 +5,7 @@
 // answers.
 //
 //	bash .ci/run kubernetes       the first deploy, a rolling restart, a killed pod and a repair
-//	bash .ci/nightly kubernetes   all events, and Caddy with the sidecar
+//	bash .ci/nightly kubernetes   all events, Caddy with the sidecar, and each step between manifests
 //
 // The test needs root, etcd, containerd, nft, and conda-forge's Kubernetes, runc, CNI plugins,
 // CoreDNS and Caddy on the PATH. They run as an ordinary user in a sandbox without an uplink. One
@@ -67,6 +67,8 @@ func TestKubernetes(t *testing.T) {
 	}
 	t.Run("volumes", testVolumes)
 	t.Run("sidecar", testSidecar)
+	t.Run("steps", testSteps)
+	t.Run("fleet", testGrowthToAFleet)
 }
 
 // shortenDeploys changes the copies of the manifests, in which a deploy takes a minute for each pod.
