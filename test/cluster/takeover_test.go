@@ -68,6 +68,24 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
+// A crash loop leaves incarnations that gossip still takes for alive. If another replica then crashes,
+// gossip waits for their confirmations, and only the roll call keeps the takeover short.
+func TestTakeoverAfterCrashLoop(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		looping := s.Replicas[2]
+		for i := range 12 {
+			s.Kill(looping)
+			time.Sleep(300 * time.Millisecond)
+			looping = s.Replace(looping, s.Host(100+i))
+			time.Sleep(100 * time.Millisecond)
+		}
+		s.Settle()
+		s.Crash(s.Replicas[0])
+		s.Logf("the takeover took %v", s.SettleWithin(maxTakeoverDelay, s.Replicas...))
+	})
+}
+
 // crashInALoop starts successors of a replica for the time of a takeover. Each dies before it is
 // ready.
 func crashInALoop(s *sim.Cluster, r *sim.Replica, die func(*sim.Cluster, *sim.Replica)) {

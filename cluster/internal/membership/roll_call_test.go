@@ -26,8 +26,7 @@ func TestRollHasNoReplacedIncarnation(t *testing.T) {
 	})
 }
 
-// Gossip tells a newcomer nothing of nodes that are under suspicion. So it can't know that vanished
-// workers slow the others down, on whose confirmations it depends.
+// Vanished workers slow no replica down, not even one that joins around the time of a crash.
 func TestNewcomerNoticesCrashAfterWorkersVanished(t *testing.T) {
 	const ms, crashesAt = time.Millisecond, 3 * time.Second
 	for name, crash := range map[string]func(*simnet.Host){"kill": (*simnet.Host).Kill, "power loss": (*simnet.Host).Crash} {
