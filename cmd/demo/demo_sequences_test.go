@@ -114,3 +114,26 @@ func TestLogShowsTheSumOfASplit(t *testing.T) {
 	v.press("heal")
 	v.awaitLine("the cluster has counted 900")
 }
+
+func TestLogSaysWhyASumIsMissingOrShort(t *testing.T) {
+	size.Long(t)
+	t.Parallel()
+	// A step is a button, or else a line to wait for.
+	for name, steps := range map[string][]string{
+		"a split during a failover": {"kill replica-3", "split", "no sum to show: the replicas were still changing"},
+		"a short split":             {"split", "heal", "no sum to show: the split ended before"},
+		"a lost side":               {"split", "now uses 300 on side A", "kill replica-3", "heal", "because the counts of side B were lost"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			v := newVisitor(t)
+			for _, step := range steps {
+				if slices.Contains(v.buttons(), step) {
+					v.press(step)
+				} else {
+					v.awaitLine(step)
+				}
+			}
+		})
+	}
+}

@@ -126,12 +126,15 @@ func (s *story) judge(line logLine) error {
 		return errors.Join(require(strings.HasPrefix(line.Text, sides), "the sides are "+sides), s.close(line, "split", "network"))
 	case says("share the limit again"):
 		return s.close(line, "heal", "network")
+	case says("will use more once"), says("no sum to show"):
+		return require(!s.hasQuota, "both sides have used the quota")
 	case says("a customer with 1000/day"):
 		s.hasQuota = true
 		return nil
 	case says("the cluster has counted"):
-		counted, err := strconv.Atoi(line.Text[strings.LastIndex(line.Text, " ")+1:])
-		return errors.Join(err, require(s.hasQuota && !s.isSplit(), "no split with a quota has ended"), require(counted <= 900, "only 900 were used"))
+		counted, err := strconv.Atoi(regexp.MustCompile(`counted (\d+)`).FindStringSubmatch(line.Text)[1])
+		return errors.Join(err, require(s.hasQuota && !s.isSplit(), "no split with a quota has ended"),
+			require(counted <= 900, "only 900 were used"), require(says("because") == (counted < 900), "only a short sum needs a reason"))
 	case says("most replicas are gone"):
 		dead := s.names(func(name string) bool { return s.open[name].Kind == "kill" })
 		isMajority := func(name string) bool { return len(dead) > len(s.peers(name)) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -71,6 +72,7 @@ func TestDashboard(t *testing.T) {
 	p.picture("split")
 	p.click("#split")
 	p.waitForEvent("all replicas share the limit again")
+	p.waitFor(`/the cluster has counted|no sum to show/.test(document.getElementById("splitNews").textContent)`)
 	p.checkGuarantee("after a split")
 	p.click("#again")
 	p.waitFor(figure("allowed") + ` < 2000`)
@@ -85,10 +87,33 @@ func TestDashboard(t *testing.T) {
 	p.click("#examples button") // 10/minute
 	p.waitFor(`document.getElementById("chartTitle").textContent === "Requests in the last minute"`)
 	p.waitFor(chartNumber("allowed") + ` === 55`) // 10 for each of 5 users, and one more after 6 s
+	p.waitFor(`/^Each user starts with 10 saved tokens/.test(document.querySelector("#saved:not([hidden])")?.textContent)`)
 	p.checkGuarantee("with a slow limit")
 	p.picture("slow")
 	for _, text := range errors() {
 		t.Error("an error on the page: " + text)
+	}
+}
+
+// Five users under 50/second fixed get their 250 requests early in each second. The page must show
+// that rate from the start, and say so if the machine sends fewer requests than the form asks for.
+func TestDashboardShowsTrueRates(t *testing.T) {
+	p := openDashboard(t, startDemo(t), 1280, 900, "light")
+	got := evaluate[[]string](p, `(async () => {
+		const {Series} = await import("./series.js"), {show} = await import("./load.js"), series = new Series();
+		for (let t = 200; t <= 5000; t += 200) {
+			const allowed = 250 * Math.floor(t / 1000) + Math.min(250, .6 * (t % 1000));
+			series.add({t, began: 0, allowed: {1: allowed}, denied: .6 * t - allowed, most: t / 4});
+		}
+		const summary = rate => {
+			show({load: {users: 5, rate, over: 0, allowed: 0, median: 0, savedTokens: 0}, replicas: [], unity: "settled"}, series);
+			return document.getElementById("summary").textContent.split(".")[0];
+		};
+		return [[...new Set(series.points.map(p => Math.round(p.rate.allowed[1])))].join(), summary(600), summary(1000)];
+	})()`)
+	want := []string{"250", "5 users send 600 requests per second", "5 users send 600 requests per second, because this machine is too busy for 1,000"}
+	if !slices.Equal(got, want) {
+		t.Errorf("the rates and the summaries are %q, want %q", got, want)
 	}
 }
 

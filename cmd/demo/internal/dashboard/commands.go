@@ -152,7 +152,7 @@ func (d *Dashboard) crash(subject string, names []string) (line, error) {
 }
 
 func (d *Dashboard) split(r *http.Request, _ []byte) (any, error) {
-	quota, hasQuota := d.newSplitQuota(r.Context())
+	quota := d.newSplitQuota(r.Context())
 	return d.runExclusive(func() (line, error) {
 		if d.observed.isSplit() {
 			return line{}, errors.New("the network is split already")
@@ -161,11 +161,9 @@ func (d *Dashboard) split(r *http.Request, _ []byte) (any, error) {
 			return line{}, err
 		}
 		d.endSplitQuota() // of an earlier split, which may not have settled
-		if hasQuota {
-			ctx, cancel := context.WithCancel(d.ctx)
-			d.endSplitQuota = cancel
-			d.running.Go(func() { quota.follow(ctx) })
-		}
+		ctx, cancel := context.WithCancel(d.ctx)
+		d.endSplitQuota = cancel
+		d.running.Go(func() { quota.follow(ctx) })
 		return line{"split", "network split"}, nil
 	})
 }

@@ -97,6 +97,7 @@ type Dashboard struct {
 	chart    chart
 
 	endSplitQuota context.CancelFunc // stops following the latest splitQuota
+	splitNews     string             // the last line that a splitQuota has told
 }
 
 // New returns a Dashboard that polls c until Close is called.

@@ -100,9 +100,8 @@ func (j *journal) sorted() []*record {
 // noteEnds updates the records of the replicas that have vanished from o.
 func (j *journal) noteEnds(o observation, now time.Duration) (lines []line) {
 	for _, r := range j.sorted() {
-		isRunning := slices.ContainsFunc(o.replicas, func(other replicaState) bool { return other.Node == r.Node })
 		switch {
-		case isRunning, r.state.hasEnded():
+		case o.has(r.replicaState), r.state.hasEnded():
 		case r.Killed():
 			// The others have nothing to take over from a replica that owned nothing.
 			r.state, r.change = killed, change{now, r.status.Ownership.Owned > 0}

@@ -87,6 +87,15 @@ func (l *load) sustainedRate() float64 {
 	return float64(len(l.users)) * float64(l.limit.Count) / l.limit.Per.Seconds()
 }
 
+// savedTokens returns how many tokens an idle user has on top of the sustained rate. A window saves
+// none.
+func (l *load) savedTokens() int64 {
+	if a := l.limit.Algorithm; a == bucket.TokenBucket || a == bucket.LeakyBucket {
+		return l.limit.Capacity()
+	}
+	return 0
+}
+
 // minChartRate is the lowest rate that the chart shows per second. Below it a single request would
 // be a peak.
 const minChartRate = 20
@@ -125,7 +134,7 @@ func (l *load) maxAllowed(epoch time.Time, now time.Duration) float64 {
 	// A rate must be smooth, so the initial bursts count only as fast as the users can spend them.
 	t := (now - l.began).Seconds()
 	sent, refilled := 1+float64(l.form.Rate)*t, l.sustainedRate()*t
-	return max(refilled, min(sent, users*float64(l.limit.Capacity())+refilled))
+	return max(refilled, min(sent, users*float64(l.savedTokens())+refilled))
 }
 
 // runLoad sends the load until ctx is done. After each loadtest.MaxDuration the load ends if no

@@ -36,6 +36,11 @@ func (o observation) plainReplicas() (replicas []Replica) {
 	return replicas
 }
 
+// has reports whether a replica of an earlier observation still runs.
+func (o observation) has(r replicaState) bool {
+	return slices.ContainsFunc(o.replicas, func(other replicaState) bool { return other.Node == r.Node })
+}
+
 func (o observation) isSplit() bool { return o.sides != nil }
 
 // sidesDecideAlone reports whether each side of a split has an owner for every partition.

@@ -2,59 +2,90 @@ package dashboard
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
 // The limits of the load refill within seconds, so they can't show what becomes of the counts of a
 // split. A splitQuota can: it is a daily quota that one customer uses before a split and on both
-// sides. The log then shows the count that the cluster has after the split.
+// sides. The page then shows the count that the cluster has after the split, or why it has none.
 
 // The tokens that the customer takes.
-const tokensBefore, tokensOnA, tokensOnB = 200, 300, 400
+const (
+	tokensBefore, tokensOnA, tokensOnB = 200, 300, 400
+	allTokens                          = tokensBefore + tokensOnA + tokensOnB
+)
 
-// mergeTimeout is how long the log waits for the whole sum, once the cluster has settled.
+// mergeTimeout is how long the page waits for the whole sum, once the cluster has settled.
 const mergeTimeout = 5 * time.Second
 
 type splitQuota struct {
 	*Dashboard
-	rule     *bucket.Rule
-	customer string
+	rule      *bucket.Rule
+	customer  string
+	isCharged bool // tokensBefore are counted
 }
 
-// newSplitQuota returns the quota of a new customer, and charges what they use before the split. ok
-// is false if the cluster isn't fit for that.
-func (d *Dashboard) newSplitQuota(ctx context.Context) (_ splitQuota, ok bool) {
-	q := splitQuota{d, bucket.MustRule("split quota", "1000/day fixed"), d.now().String()}
+// newSplitQuota returns the quota of a new customer. If the cluster has settled, it charges what they
+// use before the split.
+func (d *Dashboard) newSplitQuota(ctx context.Context) splitQuota {
+	q := splitQuota{Dashboard: d, rule: bucket.MustRule("split quota", "1000/day fixed"), customer: d.now().String()}
 	o := d.lastObserved()
-	return q, o.unity() == settled && q.take(ctx, o.side(0), tokensBefore)
+	q.isCharged = o.unity() == settled && q.take(ctx, o.side(0), tokensBefore)
+	if q.isCharged {
+		time.Sleep(2 * promise.CopyDelay) // or only the owner's side would know of the charge
+	}
+	return q
 }
 
-// follow uses the quota on both sides, and logs its count after the split. It ends early if the
-// split does, or if ctx ends.
+// follow uses the quota on both sides, and tells its count after the split, or why there is none. It
+// ends early if ctx ends.
 func (q splitQuota) follow(ctx context.Context) {
-	o := q.await(ctx, func(o observation) bool { return !o.isSplit() || o.sidesDecideAlone() })
-	if !o.isSplit() {
+	if !q.isCharged {
+		q.tell(ctx, "no sum to show: the replicas were still changing when the split began; end it, and split again once they have settled")
 		return
 	}
-	if !q.take(ctx, o.side(0), tokensOnA) || !q.take(ctx, o.side(1), tokensOnB) {
+	q.tell(ctx, "a customer with 1000/day has used %d, and will use more once each side decides on its own", tokensBefore)
+	apart := q.await(ctx, func(o observation) bool { return !o.isSplit() || o.sidesDecideAlone() })
+	if !apart.isSplit() {
+		q.tell(ctx, "no sum to show: the split ended before each side decided on its own, which can take 10 s or more after a crash")
 		return
 	}
-	q.log(ctx, effect("a customer with 1000/day had used %d before the split, and now uses %d on side A and %d on side B", tokensBefore, tokensOnA, tokensOnB))
+	if !q.take(ctx, apart.side(0), tokensOnA) || !q.take(ctx, apart.side(1), tokensOnB) {
+		q.tell(ctx, "no sum to show: one side had no replica that could serve the customer")
+		return
+	}
+	q.tell(ctx, "a customer with 1000/day had used %d before the split, and now uses %d on side A and %d on side B", tokensBefore, tokensOnA, tokensOnB)
 
 	q.await(ctx, func(o observation) bool { return o.unity() == settled })
-	merging, cancel := context.WithTimeout(ctx, mergeTimeout)
-	defer cancel()
-	const all = tokensBefore + tokensOnA + tokensOnB
-	o = q.await(merging, func(o observation) bool {
-		used, _ := q.used(merging, o)
-		return used == all
+	var used int64
+	deadline := time.Now().Add(mergeTimeout)
+	merged := q.await(ctx, func(o observation) (isKnown bool) {
+		used, isKnown = q.used(ctx, o)
+		return isKnown && (used == allTokens || time.Now().After(deadline))
 	})
-	if used, ok := q.used(ctx, o); ok {
-		q.log(ctx, effect("the customer with 1000/day has used %d + %d + %d, and the cluster has counted %d", tokensBefore, tokensOnA, tokensOnB, used))
+	q.tell(ctx, "the customer with 1000/day has used %d + %d + %d, and the cluster has counted %d%s", tokensBefore, tokensOnA, tokensOnB, used, explainSum(used, apart, merged))
+}
+
+// explainSum returns the end of a sentence that says why tokens are missing from the sum, or "". The
+// observations are from the split, and from after it.
+func explainSum(used int64, apart, merged observation) string {
+	if used >= allTokens {
+		return ""
 	}
+	for side, tokens := range []int64{tokensOnA, tokensOnB} {
+		if hasSurvivor := slices.ContainsFunc(apart.side(side), merged.has); !hasSurvivor && used <= allTokens-tokens {
+			return fmt.Sprintf(", because the counts of side %c were lost with its replicas", "AB"[side])
+		}
+	}
+	if slices.ContainsFunc(apart.replicas, func(r replicaState) bool { return r.Killed() }) {
+		return ", because a replica crashed meanwhile, and Shoal adds up only what it is sure of"
+	}
+	return ", because Shoal adds up only what it is sure of"
 }
 
 // take charges tokens at a replica of g, and reports whether they were allowed.
@@ -94,12 +125,13 @@ func (q splitQuota) await(ctx context.Context, done func(observation) bool) obse
 	}
 }
 
-// log adds a line, unless ctx has ended.
-func (q splitQuota) log(ctx context.Context, l line) {
+// tell adds a line to the log, and shows it beside the replicas, unless ctx has ended.
+func (q splitQuota) tell(ctx context.Context, format string, args ...any) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if ctx.Err() == nil {
+	if l := effect(format, args...); ctx.Err() == nil {
 		q.events.add(q.now(), l.kind, l.text)
+		q.splitNews = l.text
 	}
 }
 

@@ -20,6 +20,7 @@ func (d *Dashboard) publish() {
 	u := update{
 		Run: d.began.UnixMilli(), Time: now.Milliseconds(), Unity: d.observed.unity(),
 		Replicas: d.journal.statuses(d.observed), Load: l.status(d.observed, now),
+		SidesDecideAlone: d.observed.sidesDecideAlone(), SplitNews: d.splitNews,
 	}
 	if l.running() {
 		d.chart.add(l, d.began, now)

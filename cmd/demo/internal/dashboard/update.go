@@ -10,6 +10,9 @@ type update struct {
 	Unity    unity           `json:"unity"`
 	Replicas []replicaStatus `json:"replicas"`
 	Load     loadStatus      `json:"load"`
+
+	SidesDecideAlone bool   `json:"sidesDecideAlone"` // each side of a split has an owner for every key
+	SplitNews        string `json:"splitNews"`        // what has become of the quota of the latest split
 }
 
 type replicaStatus struct {
@@ -25,8 +28,9 @@ type replicaStatus struct {
 type loadStatus struct {
 	loadForm
 	Number      int64    `json:"number"`
-	PerSecond   float64  `json:"perSecond"` // sustained rate that the limit allows for all users
-	AddsUp      bool     `json:"addsUp"`    // the chart shows sums instead of rates
+	PerSecond   float64  `json:"perSecond"`   // sustained rate that the limit allows for all users
+	AddsUp      bool     `json:"addsUp"`      // the chart shows sums instead of rates
+	SavedTokens int64    `json:"savedTokens"` // the most that a user can save up
 	Allowed     int64    `json:"allowed"`
 	Over        int64    `json:"over"`        // requests allowed over the limit
 	Bound       int64    `json:"bound"`       // the largest Over that the guarantees allow
@@ -43,7 +47,7 @@ func (l *load) status(o observation, now time.Duration) loadStatus {
 	over := t.over.Load()
 	bound, reasons := t.overshootBound.maxOvershoot(now)
 	return loadStatus{
-		loadForm: l.form, Number: l.number, PerSecond: l.sustainedRate(), AddsUp: l.addsUp(),
+		loadForm: l.form, Number: l.number, PerSecond: l.sustainedRate(), AddsUp: l.addsUp(), SavedTokens: l.savedTokens(),
 		Allowed: t.allowed.Load(),
 		Over:    over, Bound: bound, Reasons: reasons,
 		Median:      float64(t.latency.Quantile(500).Microseconds()) / 1000,

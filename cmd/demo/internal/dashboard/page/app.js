@@ -28,6 +28,7 @@ async function fetchState() {
 
 function show(state) {
   series.limit = state.load.perSecond;
+  series.hasSavedTokens = state.load.savedTokens > 0;
   series.addsUp = state.load.addsUp;
   state.points.forEach(p => series.add(p));
   events.add(state.events);

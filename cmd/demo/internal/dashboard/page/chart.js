@@ -4,7 +4,7 @@
 import {color, format, prepare, reducedMotion, variable} from "./palette.js";
 import {sum} from "./series.js";
 
-const left = 54, right = 10, above = 34, below = 24; // pixels around the chart
+const right = 10, above = 34, below = 24; // pixels around the chart; its labels decide about the left
 const labelWidth = 80; // pixels for a label of the time axis
 
 // roundUp returns a round number that is at least n.
@@ -16,6 +16,19 @@ function roundUp(n) {
 // heightNeeded returns how high the chart must be for a point. A flood of denied requests is cut off.
 function heightNeeded({allowed, denied, most}) {
   return Math.max(most, sum(allowed) + Math.min(denied, most));
+}
+
+// drawBadge draws a text above the point (x, y). It begins at x, or ends there if it is aligned "right".
+function drawBadge(draw, text, x, y, align) {
+  const width = draw.measureText(text).width + 14, begin = align === "right" ? x - width : x;
+  draw.fillStyle = variable("--text");
+  draw.beginPath();
+  draw.roundRect(begin, y - 27, width, 20, 6);
+  draw.fill();
+  draw.fillStyle = variable("--card");
+  draw.textAlign = "center";
+  draw.textBaseline = "middle";
+  draw.fillText(text, begin + width / 2, y - 16.5);
 }
 
 export class Chart {
@@ -34,11 +47,12 @@ export class Chart {
     const goal = roundUp(1.1 * Math.max(5, ...visible.map(heightNeeded)));
     this.top = this.top === undefined || reducedMotion() ? goal : this.top + (goal - this.top) * .2;
     if (Math.abs(this.top - goal) < goal * .01) this.top = goal;
+    draw.font = `12px ${getComputedStyle(document.body).fontFamily}`;
+    const left = Math.max(54, draw.measureText(format(goal)).width + 12);
     const x = t => width - right - (now - t) / span * (width - left - right);
     const y = v => height - below - v / this.top * (height - above - below);
 
-    draw.font = `12px ${getComputedStyle(document.body).fontFamily}`;
-    this.drawAxes(draw, {x, y, width, height, now, span, goal});
+    this.drawAxes(draw, {x, y, left, width, height, now, span, goal});
     draw.save();
     draw.beginPath();
     draw.rect(left, 0, width - left - right, height - below);
@@ -49,7 +63,7 @@ export class Chart {
     draw.restore();
   }
 
-  drawAxes(draw, {x, y, width, height, now, span, goal}) {
+  drawAxes(draw, {x, y, left, width, height, now, span, goal}) {
     draw.fillStyle = variable("--muted");
     draw.strokeStyle = variable("--line");
     draw.lineWidth = 1;
@@ -93,12 +107,11 @@ export class Chart {
   }
 
   // drawMarks draws the events. The texts have two rows. A text without room is left out, so the
-  // newest comes first.
+  // newest comes first. The texts are drawn last, and hide the lines behind them.
   drawMarks(draw, x, edge, height) {
     this.marks = this.marks.filter(e => x(e.t) > -200);
     draw.strokeStyle = variable("--muted");
-    draw.fillStyle = variable("--text");
-    draw.textBaseline = "top";
+    const labels = [];
     const begins = [edge, edge]; // of the leftmost text in each row
     for (const e of this.marks.toReversed()) {
       const at = Math.round(x(e.t)) + .5, width = draw.measureText(e.text).width + 10;
@@ -110,40 +123,37 @@ export class Chart {
       draw.lineTo(at, height);
       draw.stroke();
       if (row < 0) continue;
-      draw.textAlign = "left";
-      draw.fillText(e.text, begin + 5, row * 15);
+      labels.push({text: e.text, begin, width, top: row * 15});
       begins[row] = begin;
+    }
+    draw.textAlign = "left";
+    draw.textBaseline = "top";
+    for (const {text, begin, width, top} of labels) {
+      draw.fillStyle = variable("--card");
+      draw.fillRect(begin + 2, top, width - 4, 15);
+      draw.fillStyle = variable("--text");
+      draw.fillText(text, begin + 5, top + 1);
     }
   }
 
   drawLimit(draw, points, heights, x, y, edge) {
-    const text = variable("--text"), last = heights.at(-1).most;
-    draw.strokeStyle = text;
+    const last = heights.at(-1).most;
+    draw.strokeStyle = variable("--text");
     draw.lineWidth = 2;
     draw.setLineDash([6, 4]);
     draw.beginPath();
     points.forEach((p, i) => draw.lineTo(x(p.t), y(heights[i].most)));
     draw.stroke();
     draw.setLineDash([]);
-    const hasBurst = ({most}) => !this.series.addsUp && most > 1.02 * this.series.limit;
+    const {addsUp, hasSavedTokens, limit} = this.series;
+    const hasBurst = ({most}) => hasSavedTokens && most > 1.02 * (addsUp ? 60 * limit : limit);
     const isInBurst = hasBurst(heights.at(-1));
-    const amount = this.series.addsUp ? format(Math.round(last)) : this.series.amount(this.series.limit);
-    const label = `limit ${amount}${isInBurst ? " + first burst" : ""}`;
+    const label = addsUp
+      ? `limit ${format(Math.round(last))}${isInBurst ? " with saved tokens" : ""}`
+      : `limit ${this.series.amount(limit)}${isInBurst ? " + first burst" : ""}`;
     draw.font = "600 " + draw.font;
-    if (hasBurst(heights[0]) && !isInBurst) {
-      draw.fillStyle = text;
-      draw.textAlign = "left";
-      draw.fillText("first burst", x(points[0].t) + 6, y(heights[0].most) + 8);
-    }
-    const width = draw.measureText(label).width + 14;
-    draw.fillStyle = text;
-    draw.beginPath();
-    draw.roundRect(edge - width - 6, y(last) - 27, width, 20, 6);
-    draw.fill();
-    draw.fillStyle = variable("--card");
-    draw.textAlign = "center";
-    draw.textBaseline = "middle";
-    draw.fillText(label, edge - width / 2 - 6, y(last) - 16.5);
+    if (!addsUp && hasBurst(heights[0]) && !isInBurst) drawBadge(draw, "first burst", x(points[0].t) + 6, y(heights[0].most), "left");
+    drawBadge(draw, label, edge - 6, y(last), "right");
   }
 
   // describe writes a text for screen readers.

@@ -36,16 +36,18 @@ $("examples").addEventListener("click", e => {
 onPress($("again"), () => command($("again"), "count"));
 setText($("curl"), `curl -i "${location.origin}/try?limit=10/minute&key=alice"`);
 
-export function show({load, replicas, unity}, series) {
+export function show({load, replicas, unity, sidesDecideAlone}, series) {
   if (load.number !== running.number) {
     running = load;
     for (const name of ["users", "rate", "limit"]) form.elements[name].value = load[name];
     form.elements.slack.checked = load.slack;
   }
-  setText($("title"), title(replicas, unity));
-  setText($("summary"), summary(load, unity));
+  setText($("title"), title(replicas, unity, sidesDecideAlone));
+  setText($("summary"), summary(load, unity, series.answeredPerSecond()));
   const last = series.last();
   setText($("chartTitle"), series.addsUp ? "Requests in the last minute" : "Requests per second");
+  $("saved").hidden = !(series.addsUp && series.hasSavedTokens);
+  setText($("saved"), `Each user starts with ${format(load.savedTokens)} saved ${load.savedTokens === 1 ? "token" : "tokens"}, and saves unused ones up to that number. They pass on top of the limit's rate.`);
   setText($("allowedRate"), series.amount(sum(last.allowed)));
   setText($("deniedRate"), series.amount(last.denied));
   setText($("median"), load.median < 10 ? load.median.toFixed(1) + " ms" : format(Math.round(load.median)) + " ms");
@@ -53,18 +55,21 @@ export function show({load, replicas, unity}, series) {
   showVerdict(load);
 }
 
-function title(replicas, unity) {
+function title(replicas, unity, sidesDecideAlone) {
   if (unity === "unknown") return "The demo isn't responding";
-  if (unity === "split") return "The network is split, so each side counts alone";
+  if (unity === "split") return sidesDecideAlone ? "The network is split, so each side counts alone" : "The network is split";
   if (unity === "apart") return "The replicas count apart until they find each other";
   const members = replicas.filter(r => r.state === "ready" || r.state === "frozen").length;
   return members > 1 ? `${members} replicas share one limit` : "One limit for all replicas";
 }
 
-function summary(load, unity) {
+function summary(load, unity, answered) {
   if (unity === "unknown") return "These are its last figures. The page reconnects when the demo runs again.";
   const users = load.users > 1 ? `${format(load.users)} users send` : "A user sends";
-  const requests = `${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second`;
+  const isBehind = load.rate >= 100 && answered < .9 * load.rate; // a lower rate is too uneven to tell
+  const requests = isBehind
+    ? `${format(Number(answered.toPrecision(2)))} requests per second, because this machine is too busy for ${format(load.rate)}`
+    : `${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second`;
   const slack = load.slack ? ` with a slack of ${format(load.slackTokens)}` : "";
   const where = {split: "on each side of the split", apart: "in each group of replicas"}[unity] ?? "whichever replicas answer";
   return `${users} ${requests}. The limit for each user is ${load.limit}${slack}, ${where}.`;

@@ -39,7 +39,7 @@ function describe(r, series) {
   return [allowed, r.state === "frozen" ? "the others decide for its keys" : `owns ${Math.round(r.share * 100)} % of all possible keys`];
 }
 
-export function show({replicas, unity}, series) {
+export function show({replicas, unity, splitNews}, series) {
   const split = unity === "split", living = replicas.filter(runs).length;
   for (const r of replicas) {
     if (!cards.has(r.name)) {
@@ -57,6 +57,7 @@ export function show({replicas, unity}, series) {
     part(".start").hidden = !ended;
     part(".stop").disabled = part(".freeze").disabled = part(".kill").disabled = !runs(r) || living < 2;
   }
+  setText($("splitNews"), splitNews);
   $("add").disabled = unity === "unknown";
   $("split").disabled = !split && living < 2;
   $("split").dataset.command = split ? "heal" : "split";

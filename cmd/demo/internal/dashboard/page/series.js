@@ -6,13 +6,14 @@ import {format, reducedMotion} from "./palette.js";
 
 const minute = 60_000; // milliseconds
 const smoothing = 2000; // a rate is the mean of this time
-const warmUp = 500; // the start of a load, which is in no rate, and the shortest time for one
+const warmUp = 500; // the start of a load, which is in no rate
 const delay = 400; // between the newest point and the right edge, so that the chart moves evenly
 const nothing = {allowed: {}, denied: 0, most: 0};
 
 export class Series {
   points = [];
   limit = 0; // requests per second that the limit allows in the long run
+  hasSavedTokens = false; // whether users can save tokens up
   addsUp = false; // whether the chart shows sums, because a rate would say nothing about the limit
 
   // add takes the next point. The first point of another load removes all earlier points.
@@ -23,8 +24,9 @@ export class Series {
     }
     if (p.t <= this.points.at(-1).t) return;
     this.points.push(p);
-    const time = Math.min(smoothing, p.t - p.began - warmUp);
-    if (time >= warmUp) {
+    // A window of a second admits its count in one rush, so only whole seconds give its rate.
+    const time = Math.min(smoothing, Math.floor((p.t - p.began - warmUp) / 1000) * 1000);
+    if (time > 0) {
       p.rate = difference(p, this.at(p.t - time), 1000 / time);
       for (const earlier of this.points) earlier.rate ??= p.rate;
     }
@@ -61,6 +63,12 @@ export class Series {
   last() {
     const p = this.points.at(-1);
     return p?.rate ? this.height(p) : nothing;
+  }
+
+  // answeredPerSecond returns the newest rate of all requests, or nothing if the load has only just started.
+  answeredPerSecond() {
+    const rate = this.points.at(-1)?.rate;
+    return rate && sum(rate.allowed) + rate.denied;
   }
 
   // amount returns a number of last as a text, with a word such as "allowed".
