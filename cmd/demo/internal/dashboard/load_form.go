@@ -3,6 +3,7 @@ package dashboard
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
@@ -57,6 +58,9 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 		return l, b, invalid("limit", "%q has %d limits, and this page shows only one.", f.Limit, len(limits))
 	case limits[0].Count > maxLimit || limits[0].Burst > maxLimit:
 		return l, b, invalid("limit", "This page takes a count and a burst of up to %d.", maxLimit)
+	}
+	if _, err := limits[0].MarshalText(); err != nil { // unlike that of NewRule, its error names no rule
+		return l, b, invalid("limit", "Invalid %s.", strings.TrimPrefix(err.Error(), "bucket: "))
 	}
 	if b, err = loadtest.BoundOf(limits[0]); err != nil {
 		return l, b, invalid("limit", "This page can't check concurrent requests or a calendar. %s", limitExamples)
