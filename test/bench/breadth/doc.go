@@ -2,7 +2,7 @@
 // beside the limiter that a user would pick otherwise. Run it in this directory:
 //
 //	export GOWORK=off
-//	go test -table short -time 3s        # the table of docs/scale.md, in about a minute
+//	go test -table short -time 3s        # the table of docs/internals/benchmarks.md, in about a minute
 //	go test -table long                  # every row, in about two minutes
 //	go test -table long -rows 'grpcmw: .*10 rules' -time 3s -cpuprofile cpu.out
 //
