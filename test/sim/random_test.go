@@ -64,9 +64,11 @@ type group struct {
 }
 
 var groups = []group{
-	{"with a small replica", []string{"small replica"}, 3, 1, 0.5, 0.5, 3},
-	{"with workers on both sides", []string{"steady delay", "holders split"}, 3, 1, 0.5, 0.5, 3},
-	{"of the other seeds", nil, 3, 1, 0.5, 0.5, 3},
+	// These have ten times the usual resting keys, and a further fault can cost one burst a tenth of them.
+	{name: "with a small replica", kinds: []string{"small replica"}, lost: 3, extra: 1, over: 0.5, early: 0.5, forgotten: 6},
+	// These split the cluster for most of a burst. 40 bursts measured 2.7, 0.1, 2.1, 1.1 and 0.
+	{name: "with workers on both sides", kinds: []string{"steady delay", "holders split"}, lost: 4, extra: 0.5, over: 3, early: 1.5, forgotten: 3},
+	{name: "of the other seeds", lost: 3, extra: 1, over: 0.5, early: 0.5, forgotten: 3},
 }
 
 // groupOf returns the index of a schedule's group.
