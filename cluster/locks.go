@@ -5,7 +5,7 @@ package cluster
 //	 1. Node.viewMu                    held while package ownership receives a view
 //	 2. ownership.Ownership.mu         all partitions
 //	 3. slots.Table.mu                 running and waiting requests
-//	 4. transport.pairAnswers.mu       one asker's cached answers; held during a decision
+//	 4. transport.pairAnswers.mu       one requester's cached answers; held during a decision
 //	 5. ownership.chargeQueue.mu       held while deciding from a copy
 //	 6. store.copyBuffers.mu           the buffers for copies
 //	 7. transport.Peer.mu, membership.Membership.mu, membership.memberTable.mu; one at a time

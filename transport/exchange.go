@@ -12,7 +12,7 @@ import (
 // ID identifies a request, however often and by whatever route the request is sent. A request that
 // was never sent has the zero ID.
 type ID struct {
-	Asker   uint64 // the incarnation whose caller waits
+	Asker   uint64 // the requester: the incarnation whose caller waits
 	First   uint64 // the incarnation that was asked first
 	Counter uint64 // distinguishes the requests from Asker to First
 }

@@ -20,7 +20,7 @@
 // # Repeated requests
 //
 // Each request has an [ID]. If the stream breaks, the Peer sends the unanswered requests again on
-// the next stream. If the owner is slow, the asker sends a hedged request with the same ID to the
+// the next stream. If the owner is slow, the requester sends a hedged request with the same ID to the
 // standby, and [Await] waits for both. The server keeps its last answers in an [AnswerCache], so a
 // request is charged once.
 //

@@ -20,7 +20,7 @@ type Rule struct {
 	Penalties     int    // the number of penalties at the end of Parts
 	IsLowPriority bool   // requests must leave Part.Reserved tokens for other requests
 	Encoded       string // wire form, read by DecodeRule; equal for equivalent rules
-	// Slack is the number of tokens of a key that all askers together may admit before the owner
+	// Slack is the number of tokens of a key that all requesters together may admit before the owner
 	// knows. The owner doesn't need it, so it isn't encoded. Set it before the rule is used.
 	Slack int64
 

@@ -1,4 +1,4 @@
-// Package denials caches the owner's last denial of each key. With it, an asker can deny the same
+// Package denials caches the owner's last denial of each key. With it, a requester can deny the same
 // request again without a message, and recognize an exhausted key while the owner is silent.
 //
 //	defer cache.LeaveProbe(cache.JoinProbe(ctx, &request, asked, clock)) // may wait

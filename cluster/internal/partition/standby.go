@@ -12,7 +12,7 @@ import (
 //
 // The ring plans a standby for each partition, in another zone if there is one (ring/standby.go).
 // The owner departs from that plan only if the planned standby is full or hasn't answered for a
-// second, or if the ring names another owner. Askers follow the plan (routes.go).
+// second, or if the ring names another owner. Requesters follow the plan (routes.go).
 
 // The whole copy for a new standby waits while that standby's outbox holds too many bytes. The
 // threshold is busyOutboxBytes if the partition still has a working standby, and

@@ -17,7 +17,7 @@ const (
 
 // ChargedIDs lists the requests most recently charged to the buckets of one partition. It is sent
 // with each copy, so that after a crash the new owner doesn't charge these requests again when they
-// are reported, and can refund those that the asker refused.
+// are reported, and can refund those that the requester refused.
 //
 // On a standby, old charges are dropped only when new ones arrive, because it can't know how long a
 // takeover will take. The zero value is empty. It is not safe for concurrent use.

@@ -19,7 +19,7 @@ import (
 const (
 	tick = 100 * time.Millisecond
 	// maxBatch bounds the reports sent together. It is well below the number of answers that an
-	// owner caches per asker, so a retried report is charged only once.
+	// owner caches per requester, so a retried report is charged only once.
 	maxBatch = 512
 	// maxUrgentKeys bounds the queue of keys to report at once. If it is full, a report is sent on
 	// the regular schedule.

@@ -9,7 +9,7 @@
 // # Why a key gets at most S tokens too many
 //
 // The owner charges every report, with a debt if necessary. While a debt lasts, the owner admits
-// nothing, and each of its answers makes the key tight at the asker. The key stays tight until the
+// nothing, and each of its answers makes the key tight at the requester. The key stays tight until the
 // bucket would be full or a later answer shows S tokens, and in both cases the debt is paid. So
 // each replica adds at most one allowance to a debt, and the debt and the unconfirmed tokens
 // together never exceed S, whatever the delay of the messages. Each token is charged once, so the

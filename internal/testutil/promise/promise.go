@@ -9,7 +9,7 @@
 //   - forgotten: charged, and then gone for good.
 //
 // Bounds of overlapping faults add up until they allow anything. So judge a key only by the faults
-// that touched its owner, its standby or its asker, and only while they lasted.
+// that touched its owner, its standby or its requester, and only while they lasted.
 package promise
 
 import (
