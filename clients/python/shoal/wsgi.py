@@ -85,7 +85,7 @@ def too_many_requests(denied: Denied) -> WSGIApplication:
 
 
 class _Body:
-    """A response that holds a slot. A generator wouldn't do: it ignores close until it has begun."""
+    """A response that holds a slot. A generator would ignore close until it has begun."""
 
     def __init__(self, chunks: Iterable[bytes], held: ExitStack) -> None:
         self._chunks = chunks
