@@ -1,0 +1,7 @@
+rules:
+  quota: 1000/day fixed
+  one: 1 concurrent
+  four: 4 concurrent
+  paced: 19/second burst 1
+  hourly: 1/hour burst 1
+  queue: 1/hour leaky burst 5

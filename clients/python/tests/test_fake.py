@@ -1,0 +1,44 @@
+"""The fake for users' tests."""
+
+import asyncio
+import unittest
+
+from shoal import AsyncShoal, Denied, Shoal, Unreachable
+from shoal.testing import fake
+
+from .support import new_key, used
+
+
+class Fake(unittest.TestCase):
+    def test_records_calls_until_it_ends(self) -> None:
+        shoal, key = Shoal(), new_key()
+        charge = {"rule": "quota", "key": key}
+        shoal.take(rule="quota", key=key)
+        with fake(shoal) as sidecar:
+            shoal.take_all([{"rule": "quota", "key": key}] * 2).settle([0, 7])
+        shoal.take(rule="quota", key=key)
+        takes = [{"path": "/take", **charge}] * 2
+        settlements = [{"path": "/settle", **charge, "cost": cost} for cost in (0, 7)]
+        self.assertEqual(sidecar.calls, takes + settlements)
+        self.assertEqual(used("quota", key), 2)
+
+    def test_denies_and_fails_without_waiting(self) -> None:
+        shoal = AsyncShoal()
+
+        @shoal.slot(rule="jobs", key="all", wait=3600)
+        async def job(customer: int) -> None:
+            await shoal.wait_for_turn(rule="provider", key=customer, wait=3600)
+
+        with fake(shoal) as sidecar:
+            sidecar.deny("provider", key=1, retry_after=2.5)
+            asyncio.run(job(2))
+            with self.assertRaises(Denied) as caught:
+                asyncio.run(job(1))
+            self.assertEqual(caught.exception.headers, {"Retry-After": "3"})
+            sidecar.deny("jobs")
+            self.assertRaises(Denied, asyncio.run, job(2))
+            sidecar.fail()
+            self.assertRaises(Unreachable, asyncio.run, job(2))
+            sidecar.reset()
+            asyncio.run(job(1))
+        self.assertEqual([call["path"] for call in sidecar.calls], ["/acquire", "/wait", "/release"])

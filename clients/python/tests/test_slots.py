@@ -1,0 +1,96 @@
+"""Slots as decorators, and the exceptions that interrupt a blocking call."""
+
+import asyncio
+import pickle
+import signal
+import unittest
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+
+from shoal import AsyncShoal, Denied, Shoal, ShoalError
+
+from .support import LONG_TTL, PATIENCE, new_key, used, wait_until
+
+
+class Decorators(unittest.TestCase):
+    def setUp(self) -> None:
+        self.key = new_key()
+        self.slot = Shoal().slot(rule="four", key=self.key, ttl=LONG_TTL)
+        self.async_slot = AsyncShoal().slot(rule="four", key=self.key, ttl=LONG_TTL)
+
+    def held(self) -> int:
+        return used("four", self.key)
+
+    def test_function(self) -> None:
+        @self.slot
+        def nest(depth: int) -> int:
+            return nest(depth - 1) if depth else self.held()
+
+        self.assertEqual(nest(2), 3)
+        self.assertRaises(Denied, nest, 4)
+        self.assertEqual(self.held(), 0)
+
+    def test_generator(self) -> None:
+        @self.slot
+        def rows() -> Iterator[int]:
+            yield self.held()
+            yield self.held()
+
+        self.assertEqual((list(rows()), self.held()), ([1, 1], 0))
+
+    def test_async_function_and_generator(self) -> None:
+        @self.async_slot
+        async def rows() -> AsyncIterator[int]:
+            yield self.held()
+            yield self.held()
+
+        @self.async_slot
+        async def export() -> list[int]:
+            return [row async for row in rows()]
+
+        self.assertEqual((asyncio.run(export()), self.held()), ([2, 2], 0))
+
+    def test_the_wrong_client_is_an_error(self) -> None:
+        async def function() -> None:
+            self.fail("has run without a slot")
+
+        async def generator() -> AsyncIterator[None]:
+            yield
+
+        blocking: Any = self.held
+        self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot, function)
+        self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot, generator)
+        self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot(lambda: function()))
+        self.assertRaisesRegex(TypeError, "use Shoal", self.async_slot, blocking)
+
+
+class Jobs(unittest.TestCase):
+    def setUp(self) -> None:
+        self.shoal, self.key = Shoal(), new_key()
+
+    def time_out_soon(self) -> None:
+        def time_out(*_: object) -> None:
+            raise TimeoutError("the job's own")
+
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, time_out))
+        signal.setitimer(signal.ITIMER_REAL, 0.2)
+
+    def test_timeout_ends_a_wait_for_a_slot(self) -> None:
+        slot = self.shoal.slot(rule="one", key=self.key, wait=PATIENCE, ttl=LONG_TTL)
+        with slot, self.assertRaisesRegex(TimeoutError, "own"):
+            self.time_out_soon()
+            with slot:
+                pass
+        self.assertEqual(self.shoal.take(rule="quota", key=self.key).answer["charged"], 1)
+
+    def test_timeout_gives_up_a_ticket(self) -> None:
+        self.shoal.take(rule="hourly", key=self.key)
+        with self.assertRaisesRegex(TimeoutError, "own"):
+            self.time_out_soon()
+            self.shoal.wait_for_turn(rule="hourly", key=self.key, wait=3600)
+        wait_until(lambda: used("hourly", self.key) == 1)
+
+    def test_queues_can_pickle_the_errors(self) -> None:
+        for error in Denied(2, {"Retry-After": "2"}), ShoalError("unknown rule", 404):
+            copy = pickle.loads(pickle.dumps(error))
+            self.assertEqual((str(copy), vars(copy)), (str(error), vars(error)))
