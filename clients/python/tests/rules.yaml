@@ -3,5 +3,5 @@ rules:
   one: 1 concurrent
   four: 4 concurrent
   paced: 19/second burst 1
-  hourly: 1/hour burst 1
+  slow: 3/hour burst 1
   queue: 1/hour leaky burst 5

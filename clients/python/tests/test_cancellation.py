@@ -123,11 +123,11 @@ class Sweep(unittest.TestCase):
 
     def test_ticket(self) -> None:
         async def story(run: Run) -> None:
-            other.take(rule="hourly", key=run.key)
+            other.take(rule="slow", key=run.key)
             run.owed = 1
-            await for_a_while(run.shoal.wait_for_turn(rule="hourly", key=run.key, wait=3600))
+            await for_a_while(run.shoal.wait_for_turn(rule="slow", key=run.key, wait=3600))
 
-        self.sweep("hourly", story)
+        self.sweep("slow", story)
 
     def test_free_slot(self) -> None:
         async def story(run: Run) -> None:

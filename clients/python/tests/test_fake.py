@@ -41,4 +41,6 @@ class Fake(unittest.TestCase):
             self.assertRaises(Unreachable, asyncio.run, job(2))
             sidecar.reset()
             asyncio.run(job(1))
-        self.assertEqual([call["path"] for call in sidecar.calls], ["/acquire", "/wait", "/release"])
+        self.assertEqual(
+            [call["path"] for call in sidecar.calls], ["/acquire", "/wait", "/release"]
+        )

@@ -57,10 +57,13 @@ class Decorators(unittest.TestCase):
         async def generator() -> AsyncIterator[None]:
             yield
 
+        def hidden() -> object:
+            return function()
+
         blocking: Any = self.held
         self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot, function)
         self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot, generator)
-        self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot(lambda: function()))
+        self.assertRaisesRegex(TypeError, "use AsyncShoal", self.slot(hidden))
         self.assertRaisesRegex(TypeError, "use Shoal", self.async_slot, blocking)
 
 
@@ -73,6 +76,7 @@ class Jobs(unittest.TestCase):
             raise TimeoutError("the job's own")
 
         self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, time_out))
+        self.addCleanup(signal.setitimer, signal.ITIMER_REAL, 0)
         signal.setitimer(signal.ITIMER_REAL, 0.2)
 
     def test_timeout_ends_a_wait_for_a_slot(self) -> None:
@@ -84,11 +88,11 @@ class Jobs(unittest.TestCase):
         self.assertEqual(self.shoal.take(rule="quota", key=self.key).answer["charged"], 1)
 
     def test_timeout_gives_up_a_ticket(self) -> None:
-        self.shoal.take(rule="hourly", key=self.key)
+        self.shoal.take(rule="slow", key=self.key)
         with self.assertRaisesRegex(TimeoutError, "own"):
             self.time_out_soon()
-            self.shoal.wait_for_turn(rule="hourly", key=self.key, wait=3600)
-        wait_until(lambda: used("hourly", self.key) == 1)
+            self.shoal.wait_for_turn(rule="slow", key=self.key, wait=3600)
+        wait_until(lambda: used("slow", self.key) == 1)
 
     def test_queues_can_pickle_the_errors(self) -> None:
         for error in Denied(2, {"Retry-After": "2"}), ShoalError("unknown rule", 404):
