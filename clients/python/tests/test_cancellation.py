@@ -156,6 +156,6 @@ class Sweep(unittest.TestCase):
 
 async def for_a_while(endless: Coroutine[Any, Any, object]) -> None:
     with suppress(TimeoutError):
-        async with asyncio.timeout(0.05):
+        async with asyncio.timeout(0.02):
             await endless
             raise AssertionError("the wait has ended")

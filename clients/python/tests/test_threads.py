@@ -10,6 +10,7 @@ from contextlib import suppress
 from unittest.mock import patch
 
 from shoal import Denied, Shoal
+from shoal._blocking.connection import Connection
 
 from .support import LONG_TTL, PATIENCE, new_key, plain_http, used
 
@@ -84,6 +85,15 @@ class OnStreams(unittest.TestCase):
             self.assertEqual(exit_code(fork(leave)), 0)
             self.assertEqual(used("one", self.key), 1)
         self.assertEqual(used("one", self.key), 0)
+
+    def test_child_doesnt_renew_the_slot_of_its_parent(self) -> None:
+        def count_calls() -> int:
+            with patch.object(Connection, "exchange") as exchange:
+                time.sleep(0.5)
+            return exchange.call_count
+
+        with self.shoal.slot(rule="one", key=self.key, ttl=1):
+            self.assertEqual(exit_code(fork(count_calls)), 0)
 
     def test_short_slots_need_no_thread(self) -> None:
         with (

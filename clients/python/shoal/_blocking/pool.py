@@ -1,5 +1,6 @@
 """The Transport of Shoal, with a connection for each concurrent caller."""
 
+import os
 import socket
 import threading
 import time
@@ -11,6 +12,7 @@ from .._wire.endpoint import Endpoint
 from .._wire.reply import Reply, WireError
 from .._wire.stream import SILENCE_TIMEOUT, Upgrades
 from .connection import Connection, is_interruption, time_left
+from .runtime import Inherited
 
 
 class Pool:
@@ -18,10 +20,13 @@ class Pool:
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
+        self._process = os.getpid()
         self._upgrades = Upgrades()
         self._idle: deque[Connection] = deque()
 
     def start(self, path: str, body: str, timeout: float) -> "_Call":
+        if os.getpid() != self._process:
+            raise Inherited(f"{path}: this work began before a fork, so it belongs to the parent")
         return _Call(self, path, body, time.monotonic() + timeout)
 
     def exchange(self, path: str, body: str, deadline: float) -> Reply:

@@ -3,8 +3,13 @@
 import threading
 import time
 from collections.abc import Awaitable, Callable, Generator
+from contextlib import suppress
 
 from .._core.runtime import Steps, run
+
+
+class Inherited(RuntimeError):
+    """Ends the parent's work in a forked child. Under gevent, threads survive a fork."""
 
 
 class Threads:
@@ -22,7 +27,11 @@ class Threads:
         timer.start()
 
     def spawn(self, steps: Steps[None]) -> None:
-        threading.Thread(target=run, args=(steps,), name="shoal", daemon=True).start()
+        def work() -> None:
+            with suppress(Inherited):
+                run(steps)
+
+        threading.Thread(target=work, name="shoal", daemon=True).start()
 
     def finish(self, steps: Steps[None]) -> Awaitable[None]:
         run(steps)

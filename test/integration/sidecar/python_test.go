@@ -1,0 +1,219 @@
+//go:build programs
+
+package sidecar
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+// These tests need the programs of "bash .ci/install python" on the PATH.
+
+const pythonPage = "python.md"
+
+// The blocks of Python on the page, in their order.
+const (
+	pythonFirst = iota
+	pythonFastAPI
+	pythonFlask
+	pythonDjango
+	pythonDjangoDenials
+	pythonSlots
+	pythonProvider
+	pythonModel
+	pythonFailOpen
+	pythonFake
+	pythonBlocks
+)
+
+func pythonBlock(t *testing.T, index int) string {
+	t.Helper()
+	return snippet(t, pythonPage, "python", index)
+}
+
+// pythonEnv lets a program import the package and testdata/python, and ask the sidecar at an address.
+func pythonEnv(t *testing.T, address string) []string {
+	path := filepath.Join(program.Root(t), "clients/python") + ":" + filepath.Join(program.Root(t), "test/integration/sidecar/testdata/python")
+	return []string{"PYTHONPATH=" + path, "PYTHONDONTWRITEBYTECODE=1", "SHOAL_URL=http://" + address}
+}
+
+// pythonRun runs Python in a directory, and returns its output.
+func pythonRun(t *testing.T, dir, address string, args ...string) string {
+	t.Helper()
+	command := exec.Command("python3", args...)
+	command.Dir, command.Env = dir, append(os.Environ(), pythonEnv(t, address)...)
+	return program.Must(t, command)
+}
+
+// pythonSidecar starts a sidecar with the rules of the page.
+func pythonSidecar(t *testing.T) *sidecar {
+	return startSidecars(t, 1, snippet(t, pythonPage, "yaml", 0))[0]
+}
+
+func TestPythonPackage(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(root, "clients/python")
+	s := startSidecars(t, 1, read(t, filepath.Join(dir, "tests/rules.yaml")))[0]
+	t.Run("unittest", func(t *testing.T) { pythonRun(t, dir, s.api, "-m", "unittest") })
+	t.Run("gevent", func(t *testing.T) {
+		pythonRun(t, dir, s.api, "-m", "gevent.monkey", "--module", "unittest", "tests.test_threads")
+	})
+}
+
+func TestPythonManualHasNoOtherCode(t *testing.T) {
+	if got := strings.Count(readPage(t, pythonPage), "```python\n"); got != pythonBlocks {
+		t.Errorf("%s has %d blocks of Python, want the %d that these tests run", pythonPage, got, pythonBlocks)
+	}
+}
+
+func TestPythonManualInFrameworks(t *testing.T) {
+	t.Parallel()
+	fastAPI := "from work import *\n" + pythonBlock(t, pythonFastAPI)
+	flask := "from work import *\n" + pythonBlock(t, pythonFlask)
+	djangoWSGI := pythonBlock(t, pythonDjango)
+	djangoASGI := strings.ReplaceAll(djangoWSGI, "wsgi", "asgi")
+	uvicorn := func(app string) string { return "uvicorn --host 127.0.0.1 --port PORT " + app }
+	gunicorn := func(app string) string { return "gunicorn --workers 2 --threads 4 --bind 127.0.0.1:PORT " + app }
+	for _, tt := range []struct{ name, code, command string }{
+		{"FastAPI", fastAPI, uvicorn("app:app")},
+		{"Flask", flask, gunicorn("flask_views:app")},
+		{"Flask under gevent", flask, gunicorn("--worker-class gevent --preload flask_views:app")},
+		{"Django", flask + djangoWSGI, gunicorn("app:application")},
+		{"Django under ASGI", fastAPI + djangoASGI, uvicorn("app:application")},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s, dir, address := pythonSidecar(t), t.TempDir(), program.FreeAddress(t)
+			write(t, dir, "app.py", tt.code)
+			write(t, dir, "denials.py", pythonBlock(t, pythonDjangoDenials))
+			_, port, _ := net.SplitHostPort(address)
+			env := append(pythonEnv(t, s.api), "DJANGO_SETTINGS_MODULE=django_project")
+			start(t, dir, env, strings.Fields("python3 -m "+strings.Replace(tt.command, "PORT", port, 1))...)
+			program.AwaitPort(t, address)
+			pythonCheckExports(t, s, "http://"+address)
+			pythonCheckLimits(t, s, "http://"+address)
+		})
+	}
+}
+
+// pythonRequest checks the status of a response, and that it has the header for that status.
+func pythonRequest(t *testing.T, method, url string, want int) io.ReadCloser {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method, url, nil)
+	must(t, err)
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	header := "RateLimit"
+	if want == http.StatusTooManyRequests {
+		header = "Retry-After"
+	}
+	if response.StatusCode != want || response.Header.Get(header) == "" {
+		t.Fatalf("%s %s = %d with %v, want %d with %s", method, url, response.StatusCode, response.Header, want, header)
+	}
+	return response.Body
+}
+
+// Endless downloads hold their slots until their callers hang up.
+func pythonCheckExports(t *testing.T, s *sidecar, url string) {
+	first, second := pythonRequest(t, "GET", url+"/export", 200), pythonRequest(t, "GET", url+"/export", 200)
+	pythonRequest(t, "GET", url+"/export", 429).Close()
+	first.Close()
+	second.Close()
+	program.AwaitTrue(t, "free slots", func() bool { return s.used(t, "exports", "127.0.0.1") == 0 })
+}
+
+// The denials of a view and of the middleware become 429s, and the health check is exempt.
+func pythonCheckLimits(t *testing.T, s *sidecar, url string) {
+	for range 5 {
+		pythonRequest(t, "POST", url+"/login?user=mallory", 401).Close()
+	}
+	pythonRequest(t, "POST", url+"/login?user=mallory", 429).Close()
+	s.call(t, "/adjust", `{"rule": "api", "key": "127.0.0.1", "cost": 10000}`, new(any))
+	pythonRequest(t, "GET", url+"/export", 429).Close()
+	if status := do(t, "GET", url+"/health", ""); status != http.StatusNotFound {
+		t.Errorf("status of /health = %d, want the application's 404", status)
+	}
+}
+
+func TestPythonManualInScripts(t *testing.T) {
+	t.Parallel()
+	s, dir := pythonSidecar(t), t.TempDir()
+	write(t, dir, "app.py", "from work import *\n"+pythonBlock(t, pythonFastAPI))
+	run := func(t *testing.T, address, main string, blocks ...int) string {
+		t.Helper()
+		code := "import asyncio\nfrom work import *\n"
+		for _, block := range blocks {
+			code += pythonBlock(t, block)
+		}
+		return pythonRun(t, dir, address, "-c", code+main)
+	}
+
+	t.Run("first example and slots", func(t *testing.T) {
+		if got, want := run(t, s.api, "export('acme')", pythonFirst, pythonSlots), "allowed\n1 slot"; got != want {
+			t.Errorf("output = %q, want %q", got, want)
+		}
+	})
+	t.Run("a good login is refunded", func(t *testing.T) {
+		run(t, s.api, "assert TestClient(app, client=('10.0.0.1', 1)).post('/login?user=alice').is_success", pythonFake)
+		if got := s.used(t, "login", "alice"); got != 0 {
+			t.Errorf("used = %d, want 0", got)
+		}
+	})
+	t.Run("provider", func(t *testing.T) {
+		var mu sync.Mutex
+		var arrivals []time.Time
+		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			mu.Lock()
+			defer mu.Unlock()
+			if arrivals = append(arrivals, time.Now()); len(arrivals) == 1 {
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+		}))
+		defer provider.Close()
+		main := "async def main():\n await call_provider('acme', %[1]q)\n await asyncio.gather(*(call_provider('acme', %[1]q) for _ in range(10)))\nasyncio.run(main())"
+		run(t, s.api, fmt.Sprintf(main, provider.URL), pythonProvider)
+		mu.Lock()
+		defer mu.Unlock()
+		if len(arrivals) != 12 {
+			t.Fatalf("the provider got %d calls, want 12", len(arrivals))
+		}
+		for i, arrival := range arrivals[1:] {
+			if got, want := arrival.Sub(arrivals[0]), time.Second+time.Duration(i-1)*time.Second/19; got < want {
+				t.Errorf("call %d came %v after the 429, want at least %v", i+1, got, want)
+			}
+		}
+	})
+	t.Run("model", func(t *testing.T) {
+		main := `from shoal import Denied
+from shoal.testing import fake
+print(asyncio.run(ask("large", "Why?")).usage.total_tokens)
+with fake(shoal) as sidecar:
+    sidecar.deny("model requests")
+    try:
+        asyncio.run(ask("large", "Why?"))
+    except Denied:
+        print(*(call.get("cost") for call in sidecar.calls))`
+		if got, want := run(t, s.api, main, pythonProvider, pythonModel), "80000\n501 None 0"; got != want {
+			t.Errorf("output = %q, want %q", got, want)
+		}
+		if got := s.used(t, "model tokens", "large"); got <= 501 {
+			t.Errorf("used = %d, want more than the estimate", got)
+		}
+	})
+	t.Run("without a sidecar", func(t *testing.T) {
+		nobody := program.FreeAddress(t)
+		run(t, nobody, "shoal = Shoal()\n"+pythonBlock(t, pythonFailOpen))
+		run(t, nobody, "test_too_many_logins()", pythonFake)
+	})
+}

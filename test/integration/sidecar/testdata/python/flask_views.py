@@ -1,0 +1,9 @@
+"""The rest of the page's Flask application."""
+
+from app import app, shoal
+
+
+@app.post("/login")
+def login():
+    shoal.take(rule="login", key="mallory")
+    return "", 401
