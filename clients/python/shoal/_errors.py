@@ -28,7 +28,7 @@ class ShoalError(Exception):
 
 
 class Unreachable(ShoalError):
-    """No connection to the sidecar could be made, so nothing was charged."""
+    """The sidecar isn't there, so nothing was charged. A timeout is never this error."""
 
 
 def is_mistake(error: ShoalError) -> bool:

@@ -2,6 +2,7 @@
 
 import time
 import unittest
+from datetime import timedelta
 from decimal import Decimal
 from email.utils import formatdate
 from fractions import Fraction
@@ -34,6 +35,12 @@ class Input(unittest.TestCase):
             for value in None, True, b"1", float("nan"), object(), [1]:
                 charge: Any = {"rule": "quota", "key": "k", name: value}
                 self.assertRaisesRegex(ShoalError, name, shoal.take, **charge)
+
+    def test_errors_name_the_time(self) -> None:
+        for name in "wait", "ttl":
+            for value in None, "60", float("nan"), timedelta(seconds=60):
+                request: Any = {"rule": "one", "key": "k", name: value}
+                self.assertRaisesRegex(ShoalError, name, Shoal().slot(**request).__enter__)
 
     def test_settling_with_a_wrong_cost_keeps_the_estimate(self) -> None:
         key = new_key()

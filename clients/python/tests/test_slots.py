@@ -6,8 +6,12 @@ import signal
 import unittest
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
+from unittest.mock import patch
 
 from shoal import AsyncShoal, Denied, Shoal, ShoalError
+from shoal._blocking.pool import Pool
+from shoal._blocking.runtime import Threads
+from shoal._core.runtime import run
 
 from .support import LONG_TTL, PATIENCE, new_key, used, wait_until
 
@@ -93,6 +97,22 @@ class Jobs(unittest.TestCase):
             self.time_out_soon()
             self.shoal.wait_for_turn(rule="slow", key=self.key, wait=3600)
         wait_until(lambda: used("slow", self.key) == 1)
+
+    def test_timeout_as_a_slot_begins_or_ends(self) -> None:
+        self.enterContext(patch("shoal._core.leases._YOUNG_PERIOD", PATIENCE))
+        slot = self.shoal.slot(rule="one", key=self.key, ttl=LONG_TTL)
+        with patch.object(Threads, "later", side_effect=TimeoutError):
+            self.assertRaises(TimeoutError, slot.__enter__)
+        self.assertEqual(used("one", self.key), 0)
+
+        slot.__enter__()
+        with (
+            patch.object(Pool, "exchange", side_effect=TimeoutError),
+            patch.object(Threads, "spawn") as spawn,
+        ):
+            self.assertRaises(TimeoutError, slot.__exit__)
+        run(*spawn.call_args.args)
+        self.assertEqual(used("one", self.key), 0)
 
     def test_queues_can_pickle_the_errors(self) -> None:
         for error in Denied(2, {"Retry-After": "2"}), ShoalError("unknown rule", 404):

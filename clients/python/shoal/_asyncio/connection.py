@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-from collections.abc import Callable
 from typing import Protocol, cast
 
 from .._errors import ShoalError
@@ -37,7 +36,7 @@ class Connection(asyncio.BufferedProtocol):
     def __init__(
         self, loop: asyncio.AbstractEventLoop, endpoint: Endpoint, owner: Owner, is_stream: bool
     ) -> None:
-        self.is_stream = is_stream
+        self._is_stream = is_stream
         self._loop = loop
         self._endpoint = endpoint
         self._owner = owner
@@ -81,9 +80,7 @@ class Connection(asyncio.BufferedProtocol):
         else:
             self._flush()
 
-    def close(
-        self, cause: object, error: Callable[[str, object], ShoalError] | None = None
-    ) -> None:
+    def close(self, cause: object) -> None:
         """Hang up, and fail all calls."""
         if self._is_closed:
             return
@@ -95,7 +92,7 @@ class Connection(asyncio.BufferedProtocol):
             self._transport.abort()
         self._owner.note_closed(self)
         for call in [*self._sent.values(), *self._unsent]:
-            call.end((error or self._endpoint.no_answer)(call.path, cause))
+            call.end(self._error(call, cause))
         self._sent, self._unsent = {}, []
 
     # Opening
@@ -104,9 +101,9 @@ class Connection(asyncio.BufferedProtocol):
         try:
             await self._connect()
         except OSError as error:
-            self.close(error, None if self._transport else self._endpoint.unreachable)
+            self.close(error)
             return
-        if self.is_stream:
+        if self._is_stream:
             await self._upgrade()
         else:
             self._begin()
@@ -124,7 +121,7 @@ class Connection(asyncio.BufferedProtocol):
         transport = cast(asyncio.Transport, self._transport)
         self._wire = wire = StreamWire(transport.get_extra_info("sockname")[1])
         transport.write(wire.upgrade(self._endpoint))
-        await asyncio.sleep(SILENCE_TIMEOUT)
+        await asyncio.sleep(SILENCE_TIMEOUT)  # _read cancels this when the upgrade has succeeded
         self._lose("timed out")
 
     def _close_unless_open(self, opening: asyncio.Task[None]) -> None:
@@ -179,17 +176,23 @@ class Connection(asyncio.BufferedProtocol):
             self._begin()
         if self._is_retired or self._wire.accepted is not None:
             self._retire()
-        elif replies and not self.is_stream:
+        elif replies and not self._is_stream:
             self._owner.note_idle(self)
 
     # Ending
 
+    def _error(self, call: Call, cause: object) -> ShoalError:
+        if self._transport is None and isinstance(cause, OSError):
+            return self._endpoint.no_connection(call.path, cause)
+        return self._endpoint.no_answer(call.path, cause)
+
     def _lose(self, cause: object) -> None:
+        """Close after a failure. A stream first hands back the calls that nobody has looked at."""
         if self._is_closed:
             return
-        if self.is_stream and not self._is_open:
-            self._owner.note_upgrade(has_succeeded=False)
-        if self.is_stream:
+        if self._is_stream:
+            if not self._is_open:
+                self._owner.note_upgrade(has_succeeded=False)
             self._is_retired = True
             self._hand_back()
         self.close(cause)
@@ -216,18 +219,15 @@ class Connection(asyncio.BufferedProtocol):
         """Fail the calls that are overdue. One timer serves all calls."""
         self._timer, self._timer_due = None, math.inf
         now = self._loop.time()
-        error = self._endpoint.no_answer if self._transport else self._endpoint.unreachable
         overdue = [call for call in (*self._sent.values(), *self._unsent) if call.deadline <= now]
         for call in overdue:
-            call.end(error(call.path, "timed out"))
+            call.end(self._error(call, TimeoutError("timed out")))
         self._sent = {number: call for number, call in self._sent.items() if call.deadline > now}
         self._unsent = [call for call in self._unsent if call.deadline > now]
         if deadlines := [call.deadline for call in (*self._sent.values(), *self._unsent)]:
             self._set_timer(max(min(deadlines), now + _TIMEOUT_PRECISION))
-        if overdue:
-            self._give_up()
-
-    def _give_up(self) -> None:
+        if not overdue:
+            return
         if self._transport and not self._is_open:
             self._lose("timed out")
         else:

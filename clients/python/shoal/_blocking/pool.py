@@ -90,7 +90,7 @@ class Pool:
         except OSError as error:
             if is_interruption(error, deadline):
                 raise
-            raise self._endpoint.unreachable(path, error) from error
+            raise self._endpoint.no_connection(path, error) from error
         connection = Connection(self._endpoint, connected)
         connection.prepare(deadline)
         return connection

@@ -71,7 +71,12 @@ class Leases:
         self._young[lease] = True
         if not self._has_timer:
             self._has_timer = True
-            self._sidecar.runtime.later(_YOUNG_PERIOD, self._keep_young)
+            try:
+                self._sidecar.runtime.later(_YOUNG_PERIOD, self._keep_young)
+            except BaseException:  # starting a thread blocks, so a job's timeout can come here
+                self._has_timer = False
+                self.end(lease)
+                raise
         return lease
 
     def end(self, lease: Lease) -> Awaitable[object]:
@@ -89,8 +94,12 @@ class Leases:
 
 async def release(sidecar: Sidecar, slot: Fields, ttl: float) -> None:
     """Release a slot. If the sidecar stays away, go on in the background until the slot lapses."""
-    if not await _try_to_release(sidecar, slot, min(ttl, sidecar.timeout, _RELEASE_PERIOD)):
-        sidecar.runtime.spawn(_release_late(sidecar, slot, ttl))
+    is_done = False
+    try:
+        is_done = await _try_to_release(sidecar, slot, min(ttl, sidecar.timeout, _RELEASE_PERIOD))
+    finally:  # also after a job's timeout
+        if not is_done:
+            sidecar.runtime.spawn(_release_late(sidecar, slot, ttl))
 
 
 async def _release_late(sidecar: Sidecar, slot: Fields, ttl: float) -> None:

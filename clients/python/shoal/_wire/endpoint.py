@@ -1,11 +1,14 @@
 """Where the sidecar is."""
 
+import errno
 import ssl
 from functools import cached_property
 from urllib.parse import quote, urlsplit
 
 from .._errors import ShoalError, Unreachable
 from .reply import WireError
+
+_SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 
 class Endpoint:
@@ -34,8 +37,11 @@ class Endpoint:
             f"{self._headers}{headers}Content-Length: {len(body)}\r\n\r\n{body}"
         ).encode()
 
-    def unreachable(self, path: str, cause: object) -> Unreachable:
-        return Unreachable(f"{path}: no connection to {self._url}: {cause}")
+    def no_connection(self, path: str, cause: OSError) -> ShoalError:
+        # Users fail open on Unreachable, so it must not be what an overload causes.
+        is_overload = isinstance(cause, TimeoutError) or cause.errno in _SHORTAGES
+        kind = ShoalError if is_overload else Unreachable
+        return kind(f"{path}: no connection to {self._url}: {cause}")
 
     def no_answer(self, path: str, cause: object) -> ShoalError:
         status = cause.http_status if isinstance(cause, WireError) else None
