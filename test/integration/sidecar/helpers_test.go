@@ -81,6 +81,13 @@ func write(t *testing.T, dir, name, text string) (path string) {
 // and returns the result of the exit. The output is shown if the test fails.
 func start(t *testing.T, dir string, env []string, args ...string) (stop func(os.Signal) error) {
 	t.Helper()
+	_, stop = startProcess(t, dir, env, args...)
+	return stop
+}
+
+// startProcess is like start, and also returns the process, for signals that don't end it.
+func startProcess(t *testing.T, dir string, env []string, args ...string) (process *os.Process, stop func(os.Signal) error) {
+	t.Helper()
 	output, err := os.CreateTemp(dir, "output")
 	must(t, err)
 	command := exec.Command(args[0], args[1:]...)
@@ -98,7 +105,7 @@ func start(t *testing.T, dir string, env []string, args ...string) (stop func(os
 			t.Logf("%s:\n%s", args[0], text)
 		}
 	})
-	return func(signal os.Signal) error {
+	return command.Process, func(signal os.Signal) error {
 		must(t, command.Process.Signal(signal))
 		return command.Wait()
 	}
@@ -163,7 +170,7 @@ func count(n int, f func(i int) int) string {
 func healthRule(t *testing.T) *bucket.Rule {
 	t.Helper()
 	rule := new(bucket.Rule)
-	must(t, rule.Set(regexp.MustCompile("health:.*").FindString(snippet(t, examplesPage, "yaml", 0))))
+	must(t, rule.Set(inlineCode(t, sharedPage, "health:")))
 	return rule
 }
 

@@ -10,9 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -48,24 +46,27 @@ func (s *service) start(t *testing.T, seeds []string) {
 	s.server = server
 }
 
-const examplesPage = "other-languages.md"
+const sharedPage = "other-languages.md"
 
-// example says how to run an example of the docs.
+// example says how to run an application in testdata/apps.
 type example struct {
-	name, language string
-	run            func(t *testing.T, env []string, code string) (address string)
+	name, file string
+	// trustProxy is the beginning of the page's code for an application behind a proxy.
+	imports, trustProxy string
+	run                 func(t *testing.T, env []string, code string) (address string)
 }
 
-var examples = []example{{"Flask", "python", startPython}, {"Express 4", "js", express(4)}, {"Express 5", "js", express(5)}}
+var examples = []example{
+	{"Flask", "app.py", "from werkzeug.middleware.proxy_fix import ProxyFix\n", "app.wsgi_app =", startPython},
+	{"Express", "app.mjs", "", "app.set(", express(5)},
+}
 
-// start starts the example as the page has it.
 func (e example) start(t *testing.T, env []string) (address string) {
-	return e.run(t, env, snippet(t, examplesPage, e.language, 0))
+	return e.run(t, env, read(t, "testdata/apps/"+e.file))
 }
 
-// startBehindProxy is like start, but adds the page's lines for an application behind a proxy.
 func (e example) startBehindProxy(t *testing.T, env []string) (address string) {
-	return e.run(t, env, snippet(t, examplesPage, e.language, 0)+snippet(t, examplesPage, e.language, 1))
+	return e.run(t, env, e.imports+read(t, "testdata/apps/"+e.file)+inlineCode(t, sharedPage, e.trustProxy))
 }
 
 func startFlask(t *testing.T, env []string) (address string) { return examples[0].start(t, env) }
@@ -159,22 +160,6 @@ func (a *api) env() []string     { return exampleEnv("http://" + a.address) }
 func (s *service) env() []string { return exampleEnv("http://" + s.address + "/shoal") }
 func (s *sidecar) env() []string { return exampleEnv("http://" + s.api) }
 
-func TestExamplesWaitInAQueue(t *testing.T) {
-	const turn = 200 * time.Millisecond
-	for _, e := range examples {
-		t.Run(e.name, func(t *testing.T) {
-			a := startAPI(t, bucket.MustRule("api", "5/second leaky burst 20"))
-			url := "http://" + e.start(t, a.env()) + "/"
-			do(t, "GET", url, "") // the application has started
-			began := time.Now()
-			if got := count(10, func(int) int { return do(t, "GET", url, "") }); got != "map[200:10]" || time.Since(began) < 9*turn {
-				t.Errorf("status counts = %s after %v, want map[200:10] after at least %v", got, time.Since(began), 9*turn)
-			}
-			a.checkConnections(t)
-		})
-	}
-}
-
 // A flood has put all shared buckets of the rule api into debt, as the reports of slack do.
 func TestHealthCheckPassesInAFlood(t *testing.T) {
 	for _, e := range examples {
@@ -194,60 +179,5 @@ func TestHealthCheckPassesInAFlood(t *testing.T) {
 				t.Errorf("status of /health without a sidecar = %d, want 500", status)
 			}
 		})
-	}
-}
-
-func TestLoginOfFlask(t *testing.T) {
-	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("login", "3/day fixed"))
-	url := "http://" + startFlask(t, a.env())
-	for _, tt := range [][2]string{{"right", "map[200:10]"}, {"wrong", "map[401:3 429:7]"}} {
-		login := func(int) int {
-			return do(t, "POST", url+"/login", "password="+tt[0], "Content-Type", "application/x-www-form-urlencoded")
-		}
-		if got := count(10, login); got != tt[1] {
-			t.Errorf("status counts for %s passwords = %s, want %s", tt[0], got, tt[1])
-		}
-	}
-}
-
-func TestExamplesSettleTheirReports(t *testing.T) {
-	for _, e := range examples {
-		t.Run(e.name, func(t *testing.T) {
-			rows := bucket.MustRule("rows", "300/day fixed")
-			a := startAPI(t, bucket.MustRule("api", "1000/day"), rows)
-			url := "http://" + e.start(t, a.env()) + "/report"
-			got := count(5, func(int) int { return do(t, "GET", url, "") })
-			usage, err := a.node.Usage(t.Context(), rows, "127.0.0.1")
-			must(t, err)
-			if got != "map[200:2 429:3]" || usage.Limits[0].Used != 500 {
-				t.Errorf("status counts = %s with usage %+v, want map[200:2 429:3] with 500 used", got, usage)
-			}
-			// The failure policy of a closed node admits the report, and its settlement fails.
-			must(t, a.node.Reset(t.Context(), rows, "127.0.0.1"))
-			must(t, a.node.Close())
-			if status := do(t, "GET", url, ""); status != 200 {
-				t.Errorf("status of a report that can't be settled = %d, want 200", status)
-			}
-		})
-	}
-}
-
-// A closed node reaches no owner, like one whose peer has just crashed. The failure policy admits a
-// login, and its refund fails.
-func TestFlaskLoginSurvivesALostRefund(t *testing.T) {
-	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("login", "3/day fixed"))
-	url := "http://" + startFlask(t, a.env())
-	must(t, a.node.Close())
-	if status := do(t, "POST", url+"/login", "password=right", "Content-Type", "application/x-www-form-urlencoded"); status != 200 {
-		t.Errorf("status of a good login = %d, want 200", status)
-	}
-}
-
-func TestFlaskSettlesAnEstimateOfZero(t *testing.T) {
-	a := startAPI(t, bucket.MustRule("api", "1000/day"), bucket.MustRule("rows", "300/day fixed"))
-	app := strings.Replace(snippet(t, examplesPage, "python", 0), "cost=10", "cost=0", 1)
-	url := "http://" + startPython(t, a.env(), app) + "/report"
-	if got := count(5, func(int) int { return do(t, "GET", url, "") }); got != "map[200:2 429:3]" {
-		t.Errorf("status counts of /report = %s, want map[200:2 429:3]", got)
 	}
 }

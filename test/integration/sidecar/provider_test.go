@@ -19,7 +19,7 @@ const (
 	providerRate    = 20 // calls in any second
 	providerSlots   = 5
 	providerLatency = 100 * time.Millisecond
-	// ruleInterval is the time between two turns under the rule of the docs.
+	// ruleInterval is the time between two turns under the rule "provider".
 	ruleInterval = time.Second / 19
 )
 
@@ -83,7 +83,7 @@ func (p *provider) runBacklog(t *testing.T, l language, tier tier, jobs int) {
 	t.Helper()
 	var workers []*worker
 	for range 3 {
-		workers = append(workers, l.startWorker(t, 1, tier.balancer.env()...))
+		workers = append(workers, l.startWorker(t, tier.balancer.env()...))
 	}
 	began, account := time.Now(), t.Name()
 	for i := range jobs {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
-	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
 
 // A sidecar that is asked as soon as it listens admits no key that is used up.
@@ -83,11 +82,7 @@ func TestRestartsAndCrashesKeepTheCount(t *testing.T) {
 
 	// Each sidecar crashes in turn, so one of them is the key's owner.
 	for _, s := range sidecars {
-		for _, gauge := range []string{"shoal_partitions_without_standby", "shoal_copy_lag_seconds"} {
-			for _, s := range sidecars {
-				program.AwaitTrue(t, gauge+" to be 0", func() bool { return traffic.SidecarHasGauge("http://"+s.operations, gauge, 0) })
-			}
-		}
+		awaitCopies(t, sidecars)
 		s.stop(syscall.SIGKILL)
 		flood(10, apps...).Wait()
 		s.start()

@@ -4,7 +4,6 @@ package sidecar
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"os"
 	"strings"
@@ -18,22 +17,29 @@ import (
 type sidecar struct {
 	gossip, api, operations string
 
-	start func()
-	stop  func(os.Signal) error
+	program string // for the next start
+	start   func()
+	stop    func(os.Signal) error
+	process *os.Process
 }
 
 // startSidecars starts n sidecars with the text of a rules file, and waits until they are one
 // cluster.
-func startSidecars(t *testing.T, n int, rules string) (sidecars []*sidecar) {
+func startSidecars(t *testing.T, n int, rules string) []*sidecar {
+	t.Helper()
+	return startSidecarsOf(t, program.BuildSidecar(t), n, rules)
+}
+
+func startSidecarsOf(t *testing.T, shoal string, n int, rules string) (sidecars []*sidecar) {
 	t.Helper()
 	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3*n)
-	shoal, rulesFile := program.BuildSidecar(t), write(t, dir, "rules.yaml", rules)
+	rulesFile := write(t, dir, "rules.yaml", rules)
 	seeds := strings.Join(addresses[:n], ",")
 	for i := range n {
-		s := &sidecar{gossip: addresses[i], api: addresses[n+i], operations: addresses[2*n+i]}
+		s := &sidecar{gossip: addresses[i], api: addresses[n+i], operations: addresses[2*n+i], program: shoal}
 		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=" + s.gossip, "SHOAL_SEEDS=" + seeds, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
 		s.start = func() {
-			s.stop = start(t, dir, env, shoal, "-rules", rulesFile, "-no-token", "-host", "shop.example", "-listen", s.api, "-ops", s.operations)
+			s.process, s.stop = startProcess(t, dir, env, s.program, "-rules", rulesFile, "-no-token", "-host", "shop.example", "-listen", s.api, "-ops", s.operations)
 		}
 		s.start()
 		sidecars = append(sidecars, s)
@@ -48,6 +54,16 @@ func awaitCluster(t *testing.T, sidecars []*sidecar) {
 	for _, s := range sidecars {
 		url := "http://" + s.operations
 		program.AwaitTrue(t, "the sidecar at "+url, func() bool { return traffic.HasJoined(url, len(sidecars)) })
+	}
+}
+
+// awaitCopies waits until the standbys have all counts, so that a crash loses none.
+func awaitCopies(t *testing.T, sidecars []*sidecar) {
+	t.Helper()
+	for _, gauge := range []string{"shoal_partitions_without_standby", "shoal_copy_lag_seconds"} {
+		for _, s := range sidecars {
+			program.AwaitTrue(t, gauge+" to be 0", func() bool { return traffic.SidecarHasGauge("http://"+s.operations, gauge, 0) })
+		}
 	}
 }
 
@@ -69,12 +85,14 @@ func (s *sidecar) call(t *testing.T, path, body string, answer any) (status int)
 	return response.StatusCode
 }
 
-// used returns the tokens that a key has used of a rule's first limit.
+// used returns the tokens that a key has used of a rule's last limit.
 func (s *sidecar) used(t *testing.T, rule, key string) int64 {
 	t.Helper()
+	body, err := json.Marshal(fields{"rule": rule, "key": key})
+	must(t, err)
 	var usage struct{ Limits []struct{ Used int64 } }
-	if status := s.call(t, "/usage", fmt.Sprintf(`{"rule": %q, "key": %q}`, rule, key), &usage); status != http.StatusOK {
+	if status := s.call(t, "/usage", string(body), &usage); status != http.StatusOK {
 		t.Fatalf("status of /usage = %d, want 200", status)
 	}
-	return usage.Limits[0].Used
+	return usage.Limits[len(usage.Limits)-1].Used
 }

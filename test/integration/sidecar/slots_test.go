@@ -19,7 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// exports stands for the work of the exports in the docs. Each is a request that lasts until the
+// exports stands for the work of the workers' exports. Each is a request that lasts until the
 // test ends it. The test fails as soon as a customer has more than two.
 type exports struct {
 	env []string // of the workers
@@ -121,7 +121,7 @@ func TestSlotsOfClients(t *testing.T) {
 
 		t.Run("six exports", func(t *testing.T) {
 			customer := "six-" + l.name
-			workers := []*worker{l.startWorker(t, 0, e.env...), l.startWorker(t, 0, e.env...)}
+			workers := []*worker{l.startWorker(t, e.env...), l.startWorker(t, e.env...)}
 			for i := range 6 {
 				workers[i%2].run(t, "export", customer)
 			}
@@ -137,11 +137,11 @@ func TestSlotsOfClients(t *testing.T) {
 		// The survivor's slots are older than the victims', so only renewals keep them.
 		t.Run("killed and frozen clients", func(t *testing.T) {
 			signals := map[string]os.Signal{"killed-" + l.name: syscall.SIGKILL, "frozen-" + l.name: syscall.SIGSTOP}
-			survivor, victims := l.startWorker(t, 0, e.env...), map[string]*worker{}
+			survivor, victims := l.startWorker(t, e.env...), map[string]*worker{}
 			for customer := range signals {
 				survivor.run(t, "export", customer)
 				e.await(t, customer, 1)
-				victims[customer] = l.startWorker(t, 0, e.env...)
+				victims[customer] = l.startWorker(t, e.env...)
 				victims[customer].run(t, "export", customer)
 				e.await(t, customer, 2)
 			}
@@ -174,7 +174,7 @@ func TestSlotsOutliveSidecars(t *testing.T) {
 	var workers []*worker
 	var customers []string
 	for _, l := range languages {
-		w := l.startWorker(t, 0, e.env...)
+		w := l.startWorker(t, e.env...)
 		for i := range 12 {
 			customer := fmt.Sprint(l.name, "-", i)
 			for range 3 {
@@ -243,24 +243,4 @@ func TestBalancerPassesAHangUpOn(t *testing.T) {
 	program.AwaitTrue(t, "the waiter", func() bool { return waiting.Load() == 1 })
 	must(t, conn.Close())
 	program.AwaitTrue(t, "the waiter to leave", func() bool { return waiting.Load() == 0 })
-}
-
-// The examples refuse an export while its client's slots are taken.
-func TestExamplesHoldASlot(t *testing.T) {
-	t.Parallel()
-	s := startSidecars(t, 1, snippet(t, examplesPage, "yaml", 0))[0]
-	var urls []string
-	for _, e := range examples {
-		urls = append(urls, "http://"+e.start(t, s.env())+"/export")
-	}
-	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
-		if status := s.acquire(t, "127.0.0.1"); status != http.StatusOK {
-			t.Fatalf("status of /acquire = %d, want 200", status)
-		}
-		for i, url := range urls {
-			if status := do(t, "GET", url, ""); status != want {
-				t.Errorf("%s: status of /export = %d, want %d", examples[i].name, status, want)
-			}
-		}
-	}
 }

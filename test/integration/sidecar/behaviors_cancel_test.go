@@ -1,0 +1,56 @@
+//go:build programs
+
+package sidecar
+
+// startCancellable starts a job that may get "cancel". That is an AbortSignal in Node.js, the
+// cancellation of a task under asyncio, and else a TimeoutError from a signal handler.
+func (c *client) startCancellable(op string, args fields) *job {
+	return c.start(order{Op: op, Args: args, Cancellable: true})
+}
+
+var cancelBehaviors = []behavior{
+	{"a cancelled job keeps no slot and no turn", func(r *trial) {
+		r.ownDriver()
+		c := r.real()
+		c.startCancellable("slot", r.of("one", "ttl", 3600)).holding().send("cancel").want("cancelled")
+		r.awaitUsed("one", 0)
+
+		c.wait(r.of("slow", "wait", 0)).ok()
+		j := c.startCancellable("wait", r.of("slow", "wait", 3600))
+		r.awaitUsed("slow", 2)
+		j.send("cancel").want("cancelled")
+		r.awaitUsed("slow", 1)
+	}},
+	{"what is granted after a cancellation is given back", func(r *trial) {
+		r.ownDriver()
+		c, m := r.mocked()
+		cancelDuring := func(op, path string, args fields) *mockCall {
+			j := c.startCancellable(op, args)
+			call := m.next(path)
+			j.send("cancel").want("cancelled")
+			return call
+		}
+		cancelDuring("slot", "/acquire", r.of("one", "ttl", 3600, "wait", 600)).reply(slotReply("s"))
+		m.next("/release").has(fields{"slot": "s"}).reply(doneReply())
+		cancelDuring("slot", "/acquire", r.of("one", "ttl", 3600)).reply(slotReply("s2"))
+		m.next("/release").has(fields{"slot": "s2"}).reply(doneReply())
+		cancelDuring("wait", "/wait", r.of("api", "wait", 600)).reply(allowedReply("r"))
+		m.nextRefund("r").reply(allowedReply("r2"))
+		cancelDuring("wait", "/wait", r.of("api", "wait", 600)).reply(ticketReply("t", distantTurn, 0.1))
+		m.nextRefund("t").reply(allowedReply("r2"))
+		cancelDuring("wait", "/wait", r.of("api", "wait", 600)).reply(deniedReply(0))
+		m.quiet(pause)
+	}},
+	{"a cancellation during a claim gives the ticket up once", func(r *trial) {
+		r.ownDriver()
+		c, m := r.mocked()
+		j := c.startCancellable("wait", r.of("api", "wait", 600))
+		m.nextBooking().reply(ticketReply("t", distantTurn, 0.1))
+		claim := m.nextClaim()
+		j.send("cancel")
+		claim.reply(ticketReply("t", distantTurn, 0.1))
+		m.nextRefund("t").reply(allowedReply("r"))
+		j.want("cancelled")
+		m.quiet(pause)
+	}},
+}
