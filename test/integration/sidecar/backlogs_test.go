@@ -126,8 +126,9 @@ func TestBacklogsBehindBalancers(t *testing.T) {
 	today, before := program.BuildSidecar(t), earlier.Program(t, "cmd/shoal")
 	drivers := map[clientKind][]*driver{}
 	for _, kind := range clientKinds {
+		dir := kind.project(t)
 		for range processesOfAPool {
-			drivers[kind] = append(drivers[kind], kind.start(t))
+			drivers[kind] = append(drivers[kind], kind.start(t, dir))
 		}
 	}
 	// inEachPool runs a test with each client behind each balancer. meanwhile runs once, as soon as each

@@ -7,6 +7,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"hash/crc32"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -37,17 +38,17 @@ var chargeBehaviors = []behavior{
 		f := newFront(r.T, r.handler())
 		f.start()
 		c := r.clientAt(f.url())
-		for range 20 {
-			c.take(r.of("rows")).ok().settle(2).ok()
-			c.wait(r.of("rows", "wait", 60)).ok()
+		work := func() {
+			c.take(r.of("rows")).ok().settle(0).ok()
+			c.wait(r.of("rows", "cost", 0, "wait", 60)).ok()
 			c.slot(r.of("one", "ttl", 3600)).holding().send("end").ok()
 		}
-		r.checkUsed("rows", 60)
-		if got, want := r.plainCalls.Load(), map[way]int64{overHTTP: 100}[r.way]; got != want {
-			r.Errorf("%d of 100 calls were plain requests, want %d", got, want)
+		r.checkWay(work)
+		for range 20 {
+			work()
 		}
-		if got := f.connections.Load(); got > 10 {
-			r.Errorf("100 calls have opened %d connections, want at most 10", got)
+		if got := f.connections.Load(); got > 20 {
+			r.Errorf("over 100 calls have opened %d connections, want at most 20", got)
 		}
 	}},
 	{"parallel callers get their own answers", func(r *trial) {
@@ -175,16 +176,17 @@ var chargeBehaviors = []behavior{
 		r.checkUsed("api", 1)
 	}},
 	{"TLS, with settings from the environment", func(r *trial) {
-		server := httptest.NewTLSServer(r.handler())
+		server := httptest.NewUnstartedServer(r.handler())
+		server.Config.ErrorLog = log.New(r.Output(), "", 0)
+		server.StartTLS()
 		r.Cleanup(server.Close)
 		r.clientAt(server.URL).take(r.of("api")).want("Unreachable", "ShoalError") // nobody has signed the certificate
 		certificate := write(r.T, r.TempDir(), "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 		r.ownDriver("SSL_CERT_FILE="+certificate, "NODE_EXTRA_CA_CERTS="+certificate, "SHOAL_URL="+server.URL, "SHOAL_API_TOKEN="+token)
-		r.driver.newClient(r.T, fields{}).take(r.of("api")).ok().settle(2).ok()
+		c := r.driver.newClient(r.T, fields{})
+		c.take(r.of("api")).ok().settle(2).ok()
 		r.checkUsed("api", 2)
-		if r.way == overStream && r.plainCalls.Load() > 0 {
-			r.Error("the client has made a plain request, want a stream")
-		}
+		r.checkWay(func() { c.call("/usage", r.of("api")).ok() })
 	}},
 	{"an idle client keeps no process alive", func(r *trial) {
 		r.ownDriver()

@@ -96,13 +96,16 @@ var failureBehaviors = []behavior{
 	}},
 	{"a frozen sidecar gets the chosen timeout, and isn't Unreachable", func(r *trial) {
 		c, m := r.mocked()
-		c.options["timeout"] = 3
-		j := c.take(r.of("api"))
+		c.options["timeout"] = 5
+		j := c.wait(r.of("api", "wait", 600)) // has time to connect
+		m.next("/wait").reply(allowedReply("r"))
+		j.ok()
+		j = c.take(r.of("api"))
 		late := m.next("/take")
 		j.want("ShoalError")
-		j.tookAtLeast(3 * time.Second)
+		j.tookAtLeast(5 * time.Second)
 		if took := time.Since(late.arrived); took >= 14*time.Second {
-			r.Errorf("the call has failed after %v, want the timeout of 3 s, not the default", took)
+			r.Errorf("the call has failed after %v, want the timeout of 5 s, not the default", took)
 		}
 		// The late answer must not become that of the next call.
 		j = c.wait(r.of("api", "wait", 600))
@@ -111,13 +114,14 @@ var failureBehaviors = []behavior{
 		next.reply(deniedReply("null"))
 		j.want("Denied")
 	}},
-	{"a sidecar that is frozen from the start isn't Unreachable", func(r *trial) {
+	{"a sidecar that is frozen from the start gets 15 s, and isn't Unreachable", func(r *trial) {
 		c, m := r.mocked()
 		if r.way == overStream {
 			m.setUpgrade(func(http.ResponseWriter, *http.Request) { <-r.Context().Done() })
 		}
-		c.options["timeout"] = 3
-		c.take(r.of("api")).want("ShoalError")
+		j := c.take(r.of("api"))
+		j.want("ShoalError")
+		j.tookAtLeast(15 * time.Second)
 	}},
 	{"a graceful restart charges only what it has allowed", func(r *trial) {
 		f := newFront(r.T, r.handler())
@@ -143,7 +147,7 @@ var failureBehaviors = []behavior{
 
 var streamBehaviors = []behavior{
 	{"a slow call holds up no other", func(r *trial) {
-		c, m := r.mocked()
+		c, m := r.streaming()
 		slow := c.take(r.of("api"))
 		slowCall := m.next("/take")
 		quick := c.take(r.of("api"))
@@ -153,7 +157,7 @@ var streamBehaviors = []behavior{
 		slow.ok()
 	}},
 	{"a reply may come in pieces", func(r *trial) {
-		c, m := r.mocked()
+		c, m := r.streaming()
 		j := c.take(r.of("api"))
 		call := m.next("/take")
 		line := fmt.Sprintf(`{"answer":%s, "headers":{}, "status":200, "call":%d}`+"\n", allowedReply("🐟").answer, call.number)
@@ -168,17 +172,18 @@ var streamBehaviors = []behavior{
 	{"a malformed line fails its call, and no later one", func(r *trial) {
 		answer := allowedReply("r").answer
 		for _, line := range []string{
-			"HTTP/1.1 400 Bad Request", "null", "[]", "7", "\xff", "{}", `{"call":0}`, `{"accepted":"all"}`,
-			`{"call":0,"status":200,"headers":{}}`,
-			`{"call":0,"status":"200","headers":{},"answer":` + answer + `}`,
-			`{"call":0,"headers":{},"answer":` + answer + `}`,
+			"HTTP/1.1 400 Bad Request", "null", "[]", "7", "\xff", "{}", `{"call":N}`, `{"accepted":"all"}`,
+			`{"call":N,"status":200,"headers":{}}`,
+			`{"call":N,"status":"200","headers":{},"answer":` + answer + `}`,
+			`{"call":N,"headers":{},"answer":` + answer + `}`,
 			`{"status":200,"headers":{},"answer":` + answer + `}`,
-			`{"call":[0],"status":200,"headers":{},"answer":` + answer + `}`,
-			`{"call":7,"status":200,"headers":{},"answer":` + answer + `}`,
+			`{"call":[N],"status":200,"headers":{},"answer":` + answer + `}`,
+			`{"call":9999,"status":200,"headers":{},"answer":` + answer + `}`,
 		} {
-			c, m := r.mocked()
+			c, m := r.streaming()
 			j := c.take(r.of("api"))
-			m.next("/take").hangUp(line + "\n")
+			call := m.next("/take")
+			call.hangUp(strings.Replace(line, "N", fmt.Sprint(call.number), 1) + "\n")
 			if o := j.next(); o.Kind != "ShoalError" {
 				r.Fatalf("take with the line %q = %s %q, want ShoalError", line, o.Kind, o.Message)
 			}
@@ -188,17 +193,16 @@ var streamBehaviors = []behavior{
 		}
 	}},
 	{"a call that wasn't accepted is sent again", func(r *trial) {
-		c, m := r.mocked()
+		c, m := r.streaming()
 		j := c.take(r.of("api", "cost", 2))
-		for range 3 {
-			m.next("/take").has(fields{"cost": 2}).hangUp(`{"accepted":0}` + "\n")
-		}
+		call := m.next("/take")
+		call.hangUp(fmt.Sprintf(`{"accepted":%d}`+"\n", call.number))
 		m.next("/take").has(fields{"cost": 2}).reply(allowedReply("r"))
 		j.ok()
 	}},
 	{"an accepted call is answered after the end, or fails", func(r *trial) {
-		c, m := r.mocked()
 		for _, want := range []string{"ok", "ShoalError"} {
+			c, m := r.streaming()
 			j := c.take(r.of("api"))
 			call := m.next("/take")
 			fmt.Fprintf(call.stream, `{"accepted":%d}`+"\n", call.number+1)
@@ -208,11 +212,11 @@ var streamBehaviors = []behavior{
 			}
 			call.hangUp("")
 			j.want(want)
+			m.quiet(pause)
 		}
-		m.quiet(pause)
 	}},
 	{"a silent stream gets no new calls", func(r *trial) {
-		c, m := r.mocked()
+		c, m := r.streaming()
 		stuck := c.wait(r.of("api", "wait", 600))
 		first := m.next("/wait")
 		// The client may notice the silence late, but long before the call's timeout of 40 s.

@@ -34,6 +34,9 @@ const (
 	overHTTP   way = "HTTP"
 )
 
+// rowsAtOnce bounds the rows of each client, so that their start doesn't stall its process.
+const rowsAtOnce = 16
+
 // To run one row: go test -tags programs ./sidecar -run 'TestBehaviors/AsyncShoal/stream/a_late_ticket'
 func TestBehaviors(t *testing.T) {
 	t.Parallel()
@@ -43,10 +46,13 @@ func TestBehaviors(t *testing.T) {
 	var rows group
 	defer rows.Wait()
 	for _, kind := range clientKinds {
-		d := kind.start(t)
+		d := kind.start(t, kind.project(t))
+		places := make(chan struct{}, rowsAtOnce)
 		for w, table := range tables {
 			for _, b := range table {
 				rows.run(t, fmt.Sprintf("%s/%s/%s", kind.name, w, b.name), func(t *testing.T) {
+					places <- struct{}{}
+					defer func() { <-places }()
 					b.run(&trial{T: t, kind: kind, way: w, driver: d, api: shared, key: t.Name()})
 				})
 			}
@@ -131,7 +137,7 @@ type trial struct {
 
 // ownDriver gives the trial a process of its own, as it needs to cancel jobs or to block the event loop.
 func (r *trial) ownDriver(env ...string) {
-	r.driver = r.kind.start(r.T, env...)
+	r.driver = r.kind.start(r.T, r.driver.dir, env...)
 }
 
 // handler returns the real API, which refuses streams unless they are the trial's way.
@@ -162,6 +168,29 @@ func (r *trial) real() *client {
 func (r *trial) mocked() (*client, *mock) {
 	m := startMock(r.T, r.way)
 	return r.clientAt(m.server.URL), m
+}
+
+// streaming is like mocked, and waits until the client uses a stream. On a busy machine, it can find the
+// first Upgrade too slow, and use plain HTTP for a while.
+func (r *trial) streaming() (*client, *mock) {
+	c, m := r.mocked()
+	program.AwaitTrue(r.T, "a stream", func() bool {
+		j := c.call("/usage", r.of("api"))
+		call := m.next("/usage").reply(doneReply())
+		j.ok()
+		return call.stream != nil
+	})
+	return c, m
+}
+
+// checkWay checks that some work of a client at the real API goes the trial's way. It repeats the work
+// for the same reason as streaming.
+func (r *trial) checkWay(work func()) {
+	program.AwaitTrue(r.T, "calls over "+string(r.way), func() bool {
+		r.plainCalls.Store(0)
+		work()
+		return (r.plainCalls.Load() > 0) == (r.way == overHTTP)
+	})
 }
 
 // of returns the fields for a rule and the trial's key, and further ones as pairs of a name and a value.

@@ -22,6 +22,7 @@ import (
 // testdata/drivers.
 type driver struct {
 	*program.Process
+	dir    string
 	lastID atomic.Int64 // of clients and jobs
 	orders *os.File     // locks itself for each write
 
@@ -88,15 +89,21 @@ func (o outcome) header(name string) string {
 	return ""
 }
 
-func (k clientKind) start(t *testing.T, env ...string) *driver {
+// project returns a directory with the client and the drivers.
+func (k clientKind) project(t *testing.T) (dir string) {
 	t.Helper()
-	return k.startIn(t, k.language.project(t), env...)
+	return withDrivers(t, k.language.project(t))
 }
 
-// startIn starts a driver in a project that has the client.
-func (k clientKind) startIn(t *testing.T, dir string, env ...string) *driver {
+func withDrivers(t *testing.T, dir string) string {
 	t.Helper()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/drivers")))
+	return dir
+}
+
+// start starts a driver in a project.
+func (k clientKind) start(t *testing.T, dir string, env ...string) *driver {
+	t.Helper()
 	stdin, orders, err := os.Pipe()
 	must(t, err)
 	defer stdin.Close()
@@ -104,7 +111,7 @@ func (k clientKind) startIn(t *testing.T, dir string, env ...string) *driver {
 	command := exec.Command(k.language.interpreter, k.driver)
 	command.Dir, command.Env, command.Stdin, command.Stdout = dir, append(os.Environ(), env...), stdin, stdout
 
-	d := &driver{orders: orders}
+	d := &driver{dir: dir, orders: orders}
 	var reader sync.WaitGroup
 	reader.Go(func() { d.dispatch(t, outcomes) })
 	t.Cleanup(func() {

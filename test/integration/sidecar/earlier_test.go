@@ -31,7 +31,7 @@ func (l language) earlierProject(t *testing.T) (dir string) {
 	write(t, dir, file, readEarlier(t, "clients/"+file))
 	// The driver for Node.js imports the package, so let the project be that.
 	write(t, dir, "package.json", `{"name": "shoal-ratelimit", "exports": "./shoal.mjs"}`)
-	return dir
+	return withDrivers(t, dir)
 }
 
 // Copies of the earlier clients pass their own tests with today's sidecar. They take no ticket for a
@@ -45,7 +45,7 @@ func TestEarlierClients(t *testing.T) {
 			tests := readEarlier(t, "test/integration/sidecar/testdata/clients/tests"+l.extension)
 			must(t, program.Start(t, l.command(t, l.earlierProject(t), tests, s.env()...)).Wait())
 
-			c := kind.startIn(t, l.earlierProject(t), s.env()...).newClient(t, fields{})
+			c := kind.start(t, l.earlierProject(t), s.env()...).newClient(t, fields{})
 			var jobs []*job
 			for range 5 {
 				jobs = append(jobs, c.wait(fields{"rule": "paced", "key": t.Name(), "wait": 60}))
@@ -112,10 +112,10 @@ func TestFaultsBehindBalancers(t *testing.T) {
 		}
 		yardsticks := map[language]*caller{}
 		for _, kind := range earlierKinds {
-			yardsticks[kind.language] = add("earlier "+kind.name, kind.startIn(t, kind.language.earlierProject(t)), nil)
+			yardsticks[kind.language] = add("earlier "+kind.name, kind.start(t, kind.language.earlierProject(t)), nil)
 		}
 		for _, kind := range clientKinds {
-			add(kind.name, kind.start(t), yardsticks[kind.language])
+			add(kind.name, kind.start(t, kind.project(t)), yardsticks[kind.language])
 		}
 	}
 
