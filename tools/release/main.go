@@ -5,8 +5,8 @@
 // On the main branch the modules find each other by replace directives, which "go get" ignores and
 // "go install" rejects. So the command makes one more commit, on no branch, in which the modules
 // require each other in the new version. It serves that commit from a module proxy in a temporary
-// directory, and runs the commands that users type first. It writes the modules' checksums and
-// dependency lists (SBOMs) to the directory dist.
+// directory, and runs the commands that users type first. It writes the modules' checksums, their
+// dependency lists (SBOMs), and the packages for Python and Node.js to the directory dist.
 //
 // The command creates no tag and pushes nothing; it prints the git commands for that. See
 // docs/internals/releasing.md.
@@ -62,7 +62,9 @@ func run(version string) error {
 	if err != nil {
 		return err
 	}
-	for _, step := range []func() error{r.packLibraries, r.packPrograms, r.tryLibraries, r.trySidecar, r.tryDemo, r.writeDist, r.printCommands} {
+	for _, step := range []func() error{
+		r.setClientVersions, r.packLibraries, r.packPrograms, r.tryLibraries, r.trySidecar, r.tryDemo, r.packClients, r.writeDist, r.printCommands,
+	} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -120,15 +122,13 @@ func newRelease(top, work, version string) (*release, error) {
 
 func (r *release) modules() []string { return slices.Concat(r.libraries, r.programs) }
 
+func (r *release) distDir() string { return filepath.Join(r.repoDir, "dist") }
+
 // tag returns the git tag of a module, such as contrib/prom/v0.1.0.
 func (r *release) tag(dir string) string { return path.Join(dir, r.version) }
 
 // writeDist writes each module's SBOM, and its checksum in the form of go.sum.
 func (r *release) writeDist() error {
-	dist := filepath.Join(r.repoDir, "dist")
-	if err := os.MkdirAll(dist, 0o755); err != nil {
-		return err
-	}
 	if _, err := output(r.tempDir, []string{"GOBIN=" + r.tempDir}, "go", "install", sbomTool); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (r *release) writeDist() error {
 			return err
 		}
 		checksums = fmt.Appendf(checksums, "%s %s %s\n", path.Join(rootModule, dir), r.version, sum)
-		sbom := filepath.Join(dist, strings.ReplaceAll(path.Join("shoal", dir), "/", "-")+".sbom.json")
+		sbom := filepath.Join(r.distDir(), strings.ReplaceAll(path.Join("shoal", dir), "/", "-")+".sbom.json")
 		if _, err := output(r.cloneDir, r.env, filepath.Join(r.tempDir, "cyclonedx-gomod"), "mod", "-json", "-licenses", "-output", sbom, dir); err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func (r *release) writeDist() error {
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(dist, "checksums.txt"), checksums, 0o644)
+	return os.WriteFile(filepath.Join(r.distDir(), "checksums.txt"), checksums, 0o644)
 }
 
 // checkSBOM returns an error unless an SBOM names the new version for its own module.
@@ -180,7 +180,8 @@ func (r *release) printCommands() error {
 	if err := errors.Join(fetchErr, commitErr); err != nil {
 		return err
 	}
-	fmt.Print("dist has the checksums and the SBOMs. To publish:\n\n")
+	fmt.Print("dist has the checksums, the SBOMs and the clients' packages. To publish:\n\n")
+	fmt.Printf("\tgit merge --ff-only %s^\n", commit)   // the clients' version
 	fmt.Printf("\tgit tag %s %s^\n", r.version, commit) // the root module is unchanged, so its tag is on the branch
 	var tags []string
 	for _, dir := range r.modules()[1:] {

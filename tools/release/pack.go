@@ -28,7 +28,7 @@ func (r *release) packLibraries() error {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 	}
-	if err := r.commit(); err != nil {
+	if err := r.commit("Release " + r.version); err != nil {
 		return err
 	}
 	return r.packAll(r.libraries)
@@ -42,7 +42,7 @@ func (r *release) packPrograms() error {
 			return err
 		}
 	}
-	if err := r.commit("--amend"); err != nil {
+	if err := r.commit("Release "+r.version, "--amend"); err != nil {
 		return err
 	}
 	return r.packAll(r.programs)
@@ -58,13 +58,13 @@ func (r *release) packAll(dirs []string) error {
 }
 
 // commit commits all changes in the clone, in the name of the user.
-func (r *release) commit(flags ...string) error {
+func (r *release) commit(message string, flags ...string) error {
 	name, nameErr := output(r.repoDir, nil, "git", "config", "user.name")
 	email, emailErr := output(r.repoDir, nil, "git", "config", "user.email")
 	if err := errors.Join(nameErr, emailErr); err != nil {
 		return err
 	}
-	args := []string{"-c", "user.name=" + name, "-c", "user.email=" + email, "commit", "--all", "--message", "Release " + r.version}
+	args := []string{"-c", "user.name=" + name, "-c", "user.email=" + email, "commit", "--all", "--message", message}
 	_, err := output(r.cloneDir, nil, "git", append(args, flags...)...)
 	return err
 }
