@@ -98,9 +98,11 @@ var chargeBehaviors = []behavior{
 			c.wait(r.of("rows", "cost", value, "wait", 60)).refused("cost")
 		}
 		for _, field := range []string{"plan", "limit", "key", "rule"} {
-			c.take(r.of("rows", field, missing)).refused(field)
+			c.take(r.of("rows", field, nil)).refused(field)
 		}
-		c.take(r.of("rows", "key", notANumber)).refused("key")
+		for _, key := range []string{missing, notANumber} {
+			c.take(r.of("rows", "key", key)).refused("key")
+		}
 		c.take(r.of("rows", "cots", 5)).refused("cots")
 		r.checkUsed("rows", 0)
 	}},

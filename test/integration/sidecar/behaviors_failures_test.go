@@ -26,8 +26,8 @@ var foreignAnswers = []string{
 var failureBehaviors = []behavior{
 	{"only an answer of Shoal admits", func(r *trial) {
 		for _, answer := range foreignAnswers {
-			c, m := r.mocked()
 			for path, op := range map[string]string{"/take": "take", "/wait": "wait", "/acquire": "slot"} {
+				c, m := r.mocked()
 				args := r.of("api")
 				if op != "take" {
 					args["wait"] = 0

@@ -5,6 +5,7 @@ package sidecar
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -67,7 +68,8 @@ type sharedAPI struct {
 }
 
 func startSharedAPI(t *testing.T) sharedAPI {
-	node, err := cluster.Start(t.Context(), cluster.Config{})
+	log := slog.New(slog.DiscardHandler) // rows send wrong tokens
+	node, err := cluster.Start(t.Context(), cluster.Config{Log: log})
 	must(t, err)
 	t.Cleanup(func() { node.Close() })
 	// No token comes back during a test, except under the last three.
@@ -79,7 +81,7 @@ func startSharedAPI(t *testing.T) sharedAPI {
 		bucket.MustRule("provider", "19/second burst 1; 10000/day fixed"),
 		bucket.MustRule("tickets", "1/2 seconds; 10000/day fixed"),
 	)
-	handler, err := httpapi.New(node, httpapi.Options{Rule: rules, Token: credential.New(token)})
+	handler, err := httpapi.New(node, httpapi.Options{Rule: rules, Token: credential.New(token), Log: log})
 	must(t, err)
 	open, err := httpapi.New(node, httpapi.Options{Rule: rules, NoToken: true})
 	must(t, err)

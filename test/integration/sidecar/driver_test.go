@@ -127,10 +127,13 @@ func (d *driver) dispatch(t *testing.T, outcomes io.Reader) {
 	for lines := bufio.NewScanner(outcomes); lines.Scan(); {
 		var o outcome
 		err := json.Unmarshal(lines.Bytes(), &o)
-		if job, ok := d.outcomes.Load(o.Job); ok && err == nil {
+		if err != nil {
+			o.Kind, o.Message = "a malformed outcome", lines.Text()
+		}
+		if job, ok := d.outcomes.Load(o.Job); ok {
 			job.(chan outcome) <- o
 		} else {
-			t.Errorf("the driver printed %s, want an outcome: %v", lines.Bytes(), err)
+			t.Errorf("the driver printed %s, want the outcome of a job", lines.Bytes())
 		}
 	}
 }
