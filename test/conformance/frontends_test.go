@@ -207,7 +207,7 @@ func (w *world) post(path string, body any) *httptest.ResponseRecorder {
 	return record(w.api(), r)
 }
 
-// viaJSON does what the examples in docs/other-languages.md do.
+// viaJSON does what docs/other-languages.md asks of a client.
 func viaJSON(w *world, r request, serve func()) (answer, error) {
 	var charges []map[string]any
 	for _, c := range r.charges {
