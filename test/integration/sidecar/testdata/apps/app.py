@@ -1,4 +1,5 @@
 from flask import Flask, after_this_request, request
+
 from shoal import Denied, Shoal
 
 app = Flask(__name__)

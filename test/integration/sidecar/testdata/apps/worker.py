@@ -5,6 +5,7 @@ import sys
 import threading
 
 import requests
+
 from shoal import Shoal, retry_after
 
 shoal = Shoal()

@@ -5,6 +5,7 @@ import inspect
 import sys
 
 import orders
+
 import shoal
 
 clients, decisions, endings, tasks = {}, {}, {}, {}

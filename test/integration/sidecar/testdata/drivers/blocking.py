@@ -10,6 +10,7 @@ import sys
 import threading
 
 import orders
+
 import shoal
 
 clients, decisions, endings = {}, {}, {}

@@ -93,6 +93,6 @@ async function run(order) {
 createInterface({ input: process.stdin }).on("line", (line) => {
   const order = JSON.parse(line);
   if (order.op === "end" || order.op === "fail") endings.get(order.of)(order.op);
-  else if (order.op === "cancel") controllers.get(order.of).abort(new Error("the job has timed out"));
+  else if (order.op === "cancel") controllers.get(order.of).abort(new Error("timed out"));
   else run(order);
 });
