@@ -13,13 +13,13 @@ const { refund, take, waitInQueue } = require("./take.js");
 /**
  * @template Request
  * @param {import("./sidecar.js").Sidecar} sidecar
- * @param {(request: Request) => api.Charge | readonly api.Charge[] | PromiseLike<api.Charge | readonly api.Charge[]>} chargeOf
+ * @param {api.OfRequest<Request, api.Charge | readonly api.Charge[]>} chargeOf
  * @param {api.MiddlewareOptions} [options]
  */
 function limitMiddleware(sidecar, chargeOf, options) {
-  return middlewareOf(options, async (/** @type {Request} */ request, response, serve) => {
+  return middlewareOf(chargeOf, options, async (charge, response, serve) => {
     const raw = response.raw ?? response;
-    const decision = await take(sidecar, await chargeOf(request));
+    const decision = await take(sidecar, charge);
     if (decision.answer.delay > 0) await waitInQueue(decision, endOf(raw));
     if (raw.headersSent) return refund(decision); // a timeout has answered meanwhile
     for (const [name, value] of Object.entries(decision.headers)) raw.appendHeader(name, value);
@@ -31,11 +31,11 @@ function limitMiddleware(sidecar, chargeOf, options) {
 /**
  * @template Request
  * @param {Pick<api.Shoal, "withSlot">} shoal
- * @param {(request: Request) => api.SlotOptions | PromiseLike<api.SlotOptions>} slotOf
+ * @param {api.OfRequest<Request, api.SlotOptions>} slotOf
  * @param {api.MiddlewareOptions} [options]
  */
 function slotMiddleware(shoal, slotOf, options) {
-  return middlewareOf(options, async (/** @type {Request} */ request, response, serve) => {
+  return middlewareOf(slotOf, options, async (slot, response, serve) => {
     const signal = endOf(response.raw ?? response);
     /** @returns {Promise<void>} */
     const serveToTheEnd = () =>
@@ -43,26 +43,36 @@ function slotMiddleware(shoal, slotOf, options) {
         onAbort(signal, resolve);
         serve();
       });
-    await shoal.withSlot({ ...(await slotOf(request)), signal }, serveToTheEnd);
+    await shoal.withSlot({ ...slot, signal }, serveToTheEnd);
   });
 }
 
 /**
  * Returns a middleware around admit, which calls serve or fails. It returns no promise, or Fastify
  * would go on when that resolves.
- * @template Request
+ * @template Request, Demand
+ * @param {api.OfRequest<Request, Demand>} demandOf
  * @param {api.MiddlewareOptions | undefined} options
- * @param {(request: Request, response: Response, serve: () => void) => Promise<void>} admit
+ * @param {(demand: Demand, response: Response, serve: () => void) => Promise<void>} admit
  * @returns {api.Middleware<Request>}
  */
-function middlewareOf({ failOpen = false } = {}, admit) {
+function middlewareOf(demandOf, { failOpen = false } = {}, admit) {
   let isFailingOpen = false;
   return (request, response, next) => {
     const serve = () => {
       isFailingOpen = false;
       next();
     };
-    admit(request, response, serve).catch((error) => {
+    const run = async () => {
+      const demand = await demandOf(request);
+      if (demand === null) return next();
+      if (!demand)
+        throw new TypeError(
+          `the middleware's function returned ${demand}; return an object such as { rule, key }, or null`,
+        );
+      await admit(demand, response, serve);
+    };
+    run().catch((error) => {
       if (hasEnded(response.raw ?? response)) return; // nobody is left to tell
       if (error instanceof Denied) return deny(response, error);
       // Frameworks would take an error such as undefined for a success.

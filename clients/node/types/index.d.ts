@@ -58,6 +58,9 @@ type Untyped = any;
 /** The fields of a response of the JSON API. */
 export type Answer = Record<string, Untyped>;
 
+/** Says what a request needs. null exempts it. */
+export type OfRequest<Request, T> = (request: Request) => T | null | PromiseLike<T | null>;
+
 /** A middleware of Express or node:http, and equally a hook of Fastify. */
 export type Middleware<Request = Untyped> = (
   request: Request,
@@ -98,7 +101,7 @@ export class Shoal {
    * RateLimit headers, and leaves its Decision in response.locals.decision.
    */
   middleware<Request = Untyped>(
-    chargeOf: (request: Request) => Awaitable<Charge | readonly Charge[]>,
+    chargeOf: OfRequest<Request, Charge | readonly Charge[]>,
     options?: MiddlewareOptions,
   ): Middleware<NoInference<Request>>;
 
@@ -107,12 +110,10 @@ export class Shoal {
    * and answers 429 to a request that gets none.
    */
   slotMiddleware<Request = Untyped>(
-    slotOf: (request: Request) => Awaitable<Omit<SlotOptions, "signal">>,
+    slotOf: OfRequest<Request, Omit<SlotOptions, "signal">>,
     options?: MiddlewareOptions,
   ): Middleware<NoInference<Request>>;
 }
-
-type Awaitable<T> = T | PromiseLike<T>;
 
 /** Keeps the overloads of a framework's methods from choosing T. */
 type NoInference<T> = [T][T extends unknown ? 0 : never];

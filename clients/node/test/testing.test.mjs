@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Denied, Unreachable } from "shoal-ratelimit";
+import { FakeShoal } from "shoal-ratelimit/testing";
+
+test("the fake records calls", async () => {
+  const shoal = new FakeShoal();
+  const decision = await shoal.take([
+    { rule: "api", key: 7 },
+    { rule: "rows", address: "testclient", cost: 10 },
+  ]);
+  await decision.settle([1, 4]);
+  assert.equal(await shoal.withSlot({ rule: "one", key: "k" }, () => "result"), "result");
+  assert.deepEqual(shoal.calls, [
+    { path: "/take", rule: "api", key: "7" },
+    { path: "/take", rule: "rows", address: "testclient", cost: 10 },
+    { path: "/settle", rule: "api", key: "7", cost: 1 },
+    { path: "/settle", rule: "rows", address: "testclient", cost: 4 },
+    { path: "/acquire", rule: "one", key: "k", ttl: 10 },
+    { path: "/release", rule: "one", key: "k" },
+  ]);
+});
+
+test("the fake denies and fails at once, however long a call may wait", async () => {
+  for (const call of [
+    (shoal, key) => shoal.take({ rule: "api", key }),
+    (shoal, key) => shoal.waitForTurn({ rule: "api", key, wait: Infinity }),
+    (shoal, key) => shoal.withSlot({ rule: "api", key, wait: Infinity }, () => {}),
+  ]) {
+    const shoal = new FakeShoal();
+    shoal.deny("api", { key: 7, retryAfter: 30 });
+    await assert.rejects(call(shoal, 7), { retryAfter: 30, headers: { "retry-after": "30" } });
+    await call(shoal, 8);
+    shoal.deny("api");
+    await assert.rejects(call(shoal, 8), Denied);
+    shoal.fail();
+    await assert.rejects(call(shoal, 8), Unreachable);
+    shoal.reset();
+    await call(shoal, 7);
+  }
+});
