@@ -1,5 +1,5 @@
 const { warn } = require("./errors.js");
-const { bodyOf, costOf } = require("./fields.js");
+const { bodyOf, costOf, merge } = require("./fields.js");
 
 /** @import { Answer } from "../types/index.js" */
 /** @import { Fields } from "./fields.js" */
@@ -27,11 +27,12 @@ class Decision {
   async settle(cost) {
     /** @type {Answer[]} */
     const parts = this.answer.charges ?? [this.answer];
-    const settlements = this.#charges.map((charge, i) => ({
-      ...charge,
-      receipt: parts[i]?.receipt,
-      cost: costOf(Array.isArray(cost) ? cost[i] : cost),
-    }));
+    const settlements = this.#charges.map((charge, i) =>
+      merge(charge, {
+        receipt: parts[i]?.receipt,
+        cost: costOf(Array.isArray(cost) ? cost[i] : cost),
+      }),
+    );
     try {
       this.answer = (await this.#sidecar.post("/settle", bodyOf(settlements))).answer;
     } catch (error) {

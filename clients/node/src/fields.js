@@ -21,6 +21,15 @@ function costOf(cost) {
 }
 
 /**
+ * Returns `{ ...fields, ...more }`, which takes Node.js 20 several times as long.
+ * @param {Fields} fields
+ * @param {Fields} more
+ */
+function merge(fields, more) {
+  return Object.assign({}, fields, more);
+}
+
+/**
  * Returns the body of a call that takes one charge or a list.
  * @param {Fields[]} charges
  */
@@ -31,3 +40,4 @@ function bodyOf(charges) {
 exports.bodyOf = bodyOf;
 exports.costOf = costOf;
 exports.fieldsOf = fieldsOf;
+exports.merge = merge;

@@ -2,7 +2,7 @@ const { inspect } = require("node:util");
 const { unlessAborted } = require("./abort.js");
 const { Decision } = require("./decision.js");
 const { Endpoint } = require("./endpoint.js");
-const { fieldsOf } = require("./fields.js");
+const { fieldsOf, merge } = require("./fields.js");
 const { Lines } = require("./lines.js");
 const { limitMiddleware, slotMiddleware } = require("./middleware.js");
 const { Sidecar } = require("./sidecar.js");
@@ -59,9 +59,9 @@ class Shoal {
   async withSlot({ wait = 0, ttl = DEFAULT_TTL, signal, ...fields }, work) {
     const subject = fieldsOf(fields);
     const ask = async () => {
-      const request = { ...subject, ttl };
+      const request = merge(subject, { ttl });
       const { answer } = await this.#wait("/acquire", request, new Wait(wait, signal), awaitSlot);
-      return new Lease(this.#sidecar, { ...subject, slot: answer.slot }, ttl);
+      return new Lease(this.#sidecar, merge(subject, { slot: answer.slot }), ttl);
     };
     const lease = await unlessAborted(signal, ask, (unwanted) => unwanted.release());
     try {
@@ -109,7 +109,7 @@ class Shoal {
    * @param {typeof awaitTurn} keepAsking
    */
   #wait(path, body, wait, keepAsking) {
-    if (wait.seconds === 0) return this.#sidecar.post(path, { ...body, wait: 0 });
+    if (wait.seconds === 0) return this.#sidecar.post(path, merge(body, { wait: 0 }));
     return this.#lines.run(body, wait, () => keepAsking(this.#sidecar, body, wait));
   }
 }
