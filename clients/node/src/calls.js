@@ -87,8 +87,8 @@ class Calls {
   #check(time) {
     for (const call of this.#open) {
       if (call.deadline > time) continue;
-      call.hangUp?.();
       this.fail(call, new Error("timed out"));
+      call.hangUp?.();
     }
     if (this.#open.size > 0) this.#checkLater();
     else this.#timer = undefined;

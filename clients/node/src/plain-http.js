@@ -7,6 +7,14 @@ const { ShoalError, Unreachable } = require("./errors.js");
 /** Closes an idle connection before a server does, which could happen during a call. */
 const IDLE_TIMEOUT = 4;
 
+const ABSENCES = new Set([
+  "connect ECONNREFUSED",
+  "connect EHOSTUNREACH",
+  "connect ENETUNREACH",
+  "getaddrinfo ENOTFOUND",
+  "getaddrinfo EAI_AGAIN",
+]);
+
 /** Sends each call as a request. Connections have no cap, or waiters could hold up renewals. */
 class PlainHttp {
   #endpoint;
@@ -35,23 +43,27 @@ class PlainHttp {
   /** @param {Call} call */
   #request(call) {
     const request = this.#endpoint.post(call.path, this.#agent);
-    let Failure = request.reusedSocket ? ShoalError : Unreachable;
     /** @param {Error} cause */
-    const fail = (cause) => this.#calls.fail(call, cause, Failure);
-    call.hangUp = () => {
-      fail(new Error("timed out"));
-      request.destroy();
-    };
-    const connect = () => {
-      Failure = ShoalError;
-    };
-    if (!request.reusedSocket) request.on("socket", (socket) => socket.once("connect", connect));
+    const fail = (cause) =>
+      this.#calls.fail(call, cause, isAbsent(cause) ? Unreachable : ShoalError);
+    call.hangUp = () => request.destroy();
     request.on("response", (response) => {
-      connect();
       text(response).then((body) => this.#calls.answer(call, replyOf(response, body)), fail);
     });
     request.on("error", fail).end(call.body);
   }
+}
+
+/**
+ * Reports whether the sidecar isn't there. Callers may fail open then, so the signs of an overload,
+ * such as a timeout or a lack of file descriptors, don't count.
+ * @param {Error & {errors?: Error[]}} error It has errors if the host has several addresses.
+ */
+function isAbsent(error) {
+  /** @type {NodeJS.ErrnoException[]} */
+  const attempts = error.errors ?? [error];
+  if (attempts.some(({ code }) => code === "ETIMEDOUT")) return false;
+  return attempts.some(({ syscall, code }) => ABSENCES.has(`${syscall} ${code}`));
 }
 
 /**

@@ -25,7 +25,7 @@ class Sidecar {
     const reply = await this.#transport.send(path, JSON.stringify(body), timeout);
     if (isSuccess(path, reply)) return reply;
     const { status, answer, headers } = reply;
-    if (status === 429 && answer.allowed === false) throw new Denied(answer.retry_after, headers);
+    if (isDenial(reply)) throw new Denied(answer.retry_after, headers);
     throw new ShoalError(`${path}: Shoal answered ${status}: ${explain(status, answer)}`, {
       httpStatus: status,
       field: answer.field,
@@ -44,6 +44,12 @@ function isSuccess(path, { status, answer }) {
   if (status === 202) return path === "/wait" && typeof answer.receipt === "string"; // a ticket
   if (status !== 200 || answer.foreign !== undefined) return false;
   return answer.allowed === true || !ADMITTING_PATHS.has(path);
+}
+
+/** @param {Reply} reply */
+function isDenial({ status, answer }) {
+  const hasAdvice = answer.retry_after === null || typeof answer.retry_after === "number";
+  return status === 429 && answer.allowed === false && hasAdvice;
 }
 
 /**

@@ -61,6 +61,11 @@ class Stream {
     this.#socket.write(lines);
   }
 
+  /** @param {number} number */
+  #isSent(number) {
+    return Number.isInteger(number) && number >= 0 && number < this.#sent;
+  }
+
   #owesReply() {
     return this.#answered < this.#sent;
   }
@@ -84,7 +89,8 @@ class Stream {
   /** @param {import("./calls.js").Reply & {call: number, accepted?: number}} line */
   #receive(line) {
     if (Number.isInteger(line.accepted)) return this.#end(Number(line.accepted));
-    const isReply = line.call < this.#sent && line.status && line.headers && line.answer;
+    const isReply =
+      this.#isSent(line.call) && Number.isInteger(line.status) && line.headers && line.answer;
     if (!isReply) throw new TypeError("the line is neither a reply nor the end of the stream");
     this.#answered++;
     const call = this.#awaited.get(line.call);

@@ -17,6 +17,8 @@ import {
 const take = (shoal, key = "k") => shoal.take({ rule: "api", key });
 const echo = ({ key }) => [200, { allowed: true, key }];
 const blockEventLoop = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+const cwd = new URL("..", import.meta.url);
+const run = async (program, ...args) => (await promisify(execFile)(program, args, { cwd })).stdout;
 const ways = Object.entries({ "a stream": {}, "plain HTTP": refuseStreams });
 
 test("calls share a stream, and a slow one holds up no other", async (t) => {
@@ -61,6 +63,7 @@ for (const line of [
   "<html>\n",
   "null\n",
   '{"call":0}\n',
+  '{"call":0,"status":"200","headers":{},"answer":{}}\n',
   '{"call":7,"status":200,"headers":{},"answer":{}}\n',
 ]) {
   test(`a call fails, and isn't repeated, after ${line.trim() || "a lost stream"}`, async (t) => {
@@ -109,9 +112,7 @@ for (const [way, options] of ways) {
     const { url } = await scriptedSidecar(t, () => sleep(150, allowed), options);
     const code = `const shoal = new (require("shoal-ratelimit").Shoal)({ url: "${url}", timeout: 3600 });
       shoal.withSlot({ rule: "one", key: "k", ttl: 3600 }, () => 1).then(console.log);`;
-    const cwd = new URL("..", import.meta.url);
-    const { stdout } = await promisify(execFile)(process.execPath, ["-e", code], { cwd });
-    assert.equal(stdout, "1\n");
+    assert.equal(await run(process.execPath, "-e", code), "1\n");
   });
 }
 
@@ -132,8 +133,34 @@ test("a sidecar that isn't there is unreachable, until it is back", async (t) =>
   await take(shoal);
 });
 
+test("a process without file descriptors doesn't take the sidecar for absent", async (t) => {
+  const { url } = await scriptedSidecar(t, echo);
+  const code = `const shoal = new (require("shoal-ratelimit").Shoal)({ url: "${url}" });
+    console.log("started");
+    try { for (;;) fs.openSync(process.execPath); } catch {}
+    shoal.take({ rule: "api", key: "k" }).catch((error) => console.log(error.name, error.cause.code));`;
+  const output = await run(
+    "sh",
+    "-c",
+    'ulimit -n 100 && exec "$@"',
+    "-",
+    process.execPath,
+    "-e",
+    code,
+  );
+  assert.equal(output, "started\nShoalError EMFILE\n");
+});
+
 test("only an answer of Shoal admits or denies", async (t) => {
-  const bodies = ["<html>", "null", "[]", "{", { status: "ok" }, { allowed: "yes" }];
+  const bodies = [
+    "<html>",
+    "null",
+    "[]",
+    "{",
+    { status: "ok" },
+    { allowed: "yes" },
+    { allowed: false, retry_after: "soon" },
+  ];
   for (const reply of [200, 202, 429, 503].flatMap((status) => bodies.map((b) => [status, b]))) {
     const { shoal, calls } = await scriptedSidecar(t, () => reply, refuseStreams);
     const subject = { rule: "api", key: "k" };

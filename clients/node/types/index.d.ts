@@ -152,7 +152,7 @@ export class ShoalError extends Error {
   readonly field: string | undefined;
 }
 
-/** No connection to the sidecar could be made, so nothing was sent or charged. */
+/** The sidecar isn't there: connecting has failed, so nothing was charged. A timeout is not this. */
 export class Unreachable extends ShoalError {}
 
 /** Returns the pause that a provider's Retry-After asks for, within 1 to 60 seconds. */

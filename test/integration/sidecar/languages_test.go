@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -82,11 +79,8 @@ func startPython(t *testing.T, env []string, code string) (address string) {
 // expressProject returns a directory with the client, a major version of Express, and other limiters.
 func expressProject(t *testing.T, version int) string {
 	dir := nodeJS.project(t)
-	must(t, os.CopyFS(dir, os.DirFS("testdata/express")))
-	install := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
-	install.Dir = dir
-	program.Must(t, install)
-	must(t, os.Symlink(fmt.Sprint("express", version), filepath.Join(dir, "node_modules/express")))
+	nodeInstall(t, dir, "--omit=dev")
+	nodeUseExpress(t, dir, fmt.Sprint("express", version))
 	return dir
 }
 
