@@ -21,7 +21,7 @@ var cancelBehaviors = []behavior{
 		j.send("cancel").want("cancelled")
 		r.awaitUsed("slow", 1)
 	}},
-	{"what is granted after a cancellation is given back", func(r *trial) {
+	{"a call that was cancelled keeps nothing that it is granted", func(r *trial) {
 		r.ownDriver()
 		c, m := r.mocked()
 		cancelDuring := func(op, path string, args fields) *mockCall {
@@ -29,6 +29,14 @@ var cancelBehaviors = []behavior{
 			call := m.next(path)
 			j.send("cancel").want("cancelled")
 			return call
+		}
+		if r.kind == blockingPython {
+			// An exception can leave a socket in any state, so this client hangs up, and the sidecar takes
+			// the call out of its queue.
+			cancelDuring("slot", "/acquire", r.of("one", "wait", 600)).awaitHangUp()
+			cancelDuring("wait", "/wait", r.of("api", "wait", 600)).awaitHangUp()
+			m.quiet(pause)
+			return
 		}
 		cancelDuring("slot", "/acquire", r.of("one", "ttl", 3600, "wait", 600)).reply(slotReply("s"))
 		m.next("/release").has(fields{"slot": "s"}).reply(doneReply())

@@ -35,7 +35,7 @@ var chargeBehaviors = []behavior{
 		}
 	}},
 	{"calls go the trial's way, and reuse connections", func(r *trial) {
-		f := newFront(r.T, r.handler())
+		f := r.newFront()
 		f.start()
 		c := r.clientAt(f.url())
 		work := func() {
@@ -167,7 +167,7 @@ var chargeBehaviors = []behavior{
 		first.tookAtLeast(800 * time.Millisecond)
 	}},
 	{"a URL and a token as typed", func(r *trial) {
-		f := newFront(r.T, http.StripPrefix("/shoal", r.handler()))
+		f := newFront(r.table, http.StripPrefix("/shoal", r.handler()))
 		f.start()
 		r.driver.newClient(r.T, fields{"url": " " + f.url() + "/shoal/\n", "token": token + "\n"}).take(r.of("api")).ok()
 		r.clientAt("localhost:7480").take(r.of("api")).refused("http://")
@@ -214,6 +214,7 @@ var chargeBehaviors = []behavior{
 		end := r.TempDir() + "/end"
 		settlement := c.start(order{Op: "settle", Of: decision.order.Job, Args: fields{"cost": 2}, StallUntil: end})
 		settlement.want("stalled")
+		m.quiet(pause)
 		m.closeConnections()
 		must(r.T, os.WriteFile(end, nil, 0o644))
 		m.next("/settle").has(fields{"receipt": "r", "cost": 2}).reply(allowedReply("r2"))

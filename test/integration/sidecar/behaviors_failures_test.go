@@ -83,7 +83,7 @@ var failureBehaviors = []behavior{
 		m.quiet(pause)
 	}},
 	{"a sidecar that isn't there is Unreachable, until it is back", func(r *trial) {
-		f := newFront(r.T, r.handler())
+		f := r.newFront()
 		c := r.clientAt(f.url())
 		if o := c.take(r.of("api")).want("Unreachable"); !strings.Contains(o.Message, f.address) {
 			r.Errorf("the message is %q, want the address in it", o.Message)
@@ -124,7 +124,7 @@ var failureBehaviors = []behavior{
 		j.tookAtLeast(15 * time.Second)
 	}},
 	{"a graceful restart charges only what it has allowed", func(r *trial) {
-		f := newFront(r.T, r.handler())
+		f := r.newFront()
 		c, allowed := r.clientAt(f.url()), int64(0)
 		for range 3 {
 			f.start()
@@ -134,7 +134,7 @@ var failureBehaviors = []behavior{
 			for range 10 {
 				jobs = append(jobs, c.take(r.of("rows")))
 			}
-			f.stop()
+			must(r.T, f.stop())
 			for _, j := range jobs {
 				if j.want("ok", "Unreachable", "ShoalError").Kind == "ok" {
 					allowed++

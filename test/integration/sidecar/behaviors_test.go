@@ -51,10 +51,10 @@ func TestBehaviors(t *testing.T) {
 		places := make(chan struct{}, rowsAtOnce)
 		for w, table := range tables {
 			for _, b := range table {
-				rows.run(t, fmt.Sprintf("%s/%s/%s", kind.name, w, b.name), func(t *testing.T) {
+				rows.run(t, fmt.Sprintf("%s/%s/%s", kind.name, w, b.name), func(row *testing.T) {
 					places <- struct{}{}
 					defer func() { <-places }()
-					b.run(&trial{T: t, kind: kind, way: w, driver: d, api: shared, key: t.Name()})
+					b.run(&trial{T: row, table: t, kind: kind, way: w, driver: d, api: shared, key: row.Name()})
 				})
 			}
 		}
@@ -112,7 +112,10 @@ func (f *front) url() string { return "http://" + f.address }
 
 func (f *front) start() {
 	listener, err := net.Listen("tcp", f.address)
-	must(f.t, err)
+	if err != nil {
+		f.t.Error(err) // not Fatal, because this can be the goroutine of a subtest
+		return
+	}
 	server := &http.Server{Handler: f.handler, ConnState: func(_ net.Conn, state http.ConnState) {
 		if state == http.StateNew {
 			f.connections.Add(1)
@@ -123,11 +126,13 @@ func (f *front) start() {
 	f.server = server
 }
 
-func (f *front) stop() { must(f.t, f.server.Shutdown(context.Background())) }
+func (f *front) stop() error { return f.server.Shutdown(context.Background()) }
 
 // A trial is one behavior of one client in one way.
 type trial struct {
 	*testing.T
+	// table owns the ports, because a client may go on calling after its row, and must not reach another.
+	table  *testing.T
 	kind   clientKind
 	way    way
 	driver *driver
@@ -155,20 +160,22 @@ func (r *trial) handler() http.Handler {
 	})
 }
 
+func (r *trial) newFront() *front { return newFront(r.table, r.handler()) }
+
 func (r *trial) clientAt(url string) *client {
 	return r.driver.newClient(r.T, fields{"url": url, "token": token})
 }
 
 // real returns a client of the real API.
 func (r *trial) real() *client {
-	f := newFront(r.T, r.handler())
+	f := r.newFront()
 	f.start()
 	return r.clientAt(f.url())
 }
 
 // mocked returns a client of a mock.
 func (r *trial) mocked() (*client, *mock) {
-	m := startMock(r.T, r.way)
+	m := startMock(r.T, r.table, r.way)
 	return r.clientAt(m.server.URL), m
 }
 

@@ -4,6 +4,7 @@ package sidecar
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -38,6 +39,7 @@ type mockCall struct {
 	stream  net.Conn // nil over plain HTTP
 	number  int      // on the stream
 	respond chan http.HandlerFunc
+	request context.Context // ends when the client hangs up
 }
 
 // A mockReply has the fields of the sidecar's replies that the clients may rely on.
@@ -75,13 +77,15 @@ func problemReply(status int, field string) mockReply {
 func unavailableReply() mockReply { return problemReply(503, "") }
 func doneReply() mockReply        { return mockReply{200, map[string]string{}, "{}"} }
 
-func startMock(t *testing.T, w way) *mock {
+// startMock starts a mock, which keeps its port until the end of owner.
+func startMock(t, owner *testing.T, w way) *mock {
 	m := &mock{t: t, calls: make(chan *mockCall, 1000), upgrade: http.NotFound}
 	if w == overStream {
 		m.upgrade = m.serveStream
 	}
 	m.server = httptest.NewServer(http.HandlerFunc(m.serve))
-	t.Cleanup(func() {
+	t.Cleanup(m.closeConnections)
+	owner.Cleanup(func() {
 		m.closeConnections()
 		m.server.Close()
 	})
@@ -112,7 +116,7 @@ func (m *mock) serve(w http.ResponseWriter, r *http.Request) {
 		upgrade(w, r)
 		return
 	}
-	call := &mockCall{path: r.URL.Path, respond: make(chan http.HandlerFunc, 1)}
+	call := &mockCall{path: r.URL.Path, request: r.Context(), respond: make(chan http.HandlerFunc, 1)}
 	m.receive(call, body)
 	select {
 	case respond := <-call.respond:
@@ -135,7 +139,7 @@ func (m *mock) serveStream(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: shoal\r\nShoal-Client-Port: %s\r\n\r\n", port)
 	for lines, number := bufio.NewScanner(buffered), 0; lines.Scan(); number++ {
 		path, body, _ := strings.Cut(lines.Text(), " ")
-		m.receive(&mockCall{path: path, stream: conn, number: number}, []byte(body))
+		m.receive(&mockCall{path: path, request: r.Context(), stream: conn, number: number}, []byte(body))
 	}
 }
 
@@ -221,6 +225,12 @@ func (c *mockCall) reply(r mockReply) *mockCall {
 		io.WriteString(w, r.answer)
 	}
 	return c
+}
+
+// awaitHangUp ends the test unless the client closes the call's connection.
+func (c *mockCall) awaitHangUp() {
+	c.t.Helper()
+	program.AwaitTrue(c.t, "the client to hang up on "+c.path, func() bool { return c.request.Err() != nil })
 }
 
 // hangUp sends some bytes in place of a reply, and closes the connection.
