@@ -92,6 +92,8 @@ func TestRegressions(t *testing.T) {
 			{At: 175 * ms, Kind: "power loss", Nodes: []int{6}},
 			{At: 273 * ms, Kind: "kill all"},
 		}}},
+		"two owners charged the requests of workers, and the sum had both": sim.Story(sim.Setup{Replicas: 2, Workers: 2},
+			sim.Event{Kind: "holders split", Nodes: []int{1}, For: 10_000 * ms, By: 300 * ms}),
 		"a lower limit locked keys out": sim.Story(sim.Setup{Replicas: 3, Idle: true},
 			sim.Event{Kind: "change limit", Nodes: []int{1}}),
 		"crashed replicas looked alive, so nobody loaded their snapshots": sim.Story(sim.Setup{Replicas: 4, Disks: "shared", Idle: true},
