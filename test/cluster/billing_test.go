@@ -80,8 +80,8 @@ var billingStories = map[string]struct {
 	"split":           {budget: mergeBudget(230, 250, 70), happen: func(b *billing) { b.split(2, 20*time.Second) }},
 	"three-way split": {budget: mergeBudget(230, 350, 120), happen: func(b *billing) { b.split(3, 20*time.Second) }},
 	// The cost depends on how many of the short splits gossip notices, so it varies widely: with 6
-	// replicas from 41 to 93 for reservations, and from 14 to 49 for Take.
-	"flapping split": {budget: mergeBudget(1000, 120, 80), happen: func(b *billing) {
+	// replicas from 41 to 93 for reservations, and from 14 to 49 for Take. The budgets are a third more.
+	"flapping split": {budget: mergeBudget(1000, 120, 65), happen: func(b *billing) {
 		for range 4 {
 			b.split(2, 3*time.Second)
 			b.Net.HealAll()
