@@ -44,12 +44,19 @@ var quotas = []*bucket.Rule{
 
 var exports = bucket.MustRule("exports", "1 concurrent")
 
-// Start starts the node, and its JSON API for the quotas and the exports.
+const providerInterval = time.Second / 20
+
+var (
+	provider = bucket.MustRule("provider", fmt.Sprint("1/", providerInterval))
+	queue    = bucket.MustRule("queue", "1/minute leaky burst 60")
+)
+
+// Start starts the node, and its JSON API for the rules above.
 func (r *Replica) Start(c replica.Config, address *string) (err error) {
 	if err := r.Server.Start(c, address); err != nil {
 		return err
 	}
-	r.api, err = httpapi.New(r.Node, httpapi.Options{Rule: httpapi.Rules(append(quotas, exports)...), NoToken: true})
+	r.api, err = httpapi.New(r.Node, httpapi.Options{Rule: httpapi.Rules(append(quotas, exports, provider, queue)...), NoToken: true})
 	return err
 }
 
@@ -64,7 +71,7 @@ func (r *Replica) Post(p Post, body *[]byte) error {
 	request, w := httptest.NewRequest(http.MethodPost, "http://localhost"+p.Path, bytes.NewReader(p.Body)), httptest.NewRecorder()
 	request.Header.Set("Content-Type", "application/json")
 	r.api.ServeHTTP(w, request)
-	if w.Code != http.StatusOK {
+	if w.Code != http.StatusOK && w.Code != http.StatusAccepted {
 		return fmt.Errorf("%s %s: status %d: %s", p.Path, p.Body, w.Code, w.Body)
 	}
 	*body = w.Body.Bytes()
