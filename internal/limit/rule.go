@@ -19,6 +19,7 @@ type Rule struct {
 	Parts         []Part // the limits, then the penalties
 	Penalties     int    // the number of penalties at the end of Parts
 	IsLowPriority bool   // requests must leave Part.Reserved tokens for other requests
+	IsLeaky       bool   // some limit delays the requests that it allows
 	Encoded       string // wire form, read by DecodeRule; equal for equivalent rules
 	// Slack is the number of tokens of a key that all requesters together may admit before the owner
 	// knows. The owner doesn't need it, so it isn't encoded. Set it before the rule is used.
@@ -63,6 +64,7 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 		}
 		p.spec = unique.Make(p.Spec)
 		r.IsLowPriority = r.IsLowPriority || p.Reserved > 0
+		r.IsLeaky = r.IsLeaky || p.DelaysRequests()
 		p.encodeOrDecode(&encoded, &isPenalty)
 	}
 	r.Encoded = string(encoded.B)

@@ -1,0 +1,324 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
+	"github.com/shoal-dev/shoal/test/sim"
+	"github.com/shoal-dev/shoal/test/simnet"
+)
+
+// farLink is a latency at which a receipt's time is late by more than a turn of 10/second.
+const farLink = 60 * time.Millisecond
+
+// leastCalls returns 95 % of the ideal calls. Across a far link it is 85 %: a turn that is cancelled within
+// about 0.3 s of its time can't reach another caller, and a tenth of the callers hang up that late.
+func leastCalls(ideal int, latency time.Duration) int {
+	if latency == farLink {
+		return ideal * 85 / 100
+	}
+	return (ideal*95 + 99) / 100
+}
+
+// strictProvider judges the calls that it gets by a token bucket of its own.
+type strictProvider struct {
+	t        *testing.T
+	interval time.Duration // in which a token comes back
+	burst    int64
+	jitter   time.Duration // how early a call may be
+
+	mu     sync.Mutex
+	fullAt time.Time
+	calls  int
+	early  int
+}
+
+func (p *strictProvider) call(tokens int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	left := max(0, time.Until(p.fullAt)) + time.Duration(tokens)*p.interval
+	if left > time.Duration(p.burst)*p.interval+p.jitter {
+		p.early++
+		return
+	}
+	p.fullAt = time.Now().Add(left)
+	p.calls++
+}
+
+// check fails the test if a call was early, or if fewer than least have come since the last check.
+func (p *strictProvider) check(least int) {
+	p.t.Helper()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.t.Logf("%d calls", p.calls)
+	if p.calls < least || p.early > 0 {
+		p.t.Errorf("%d calls within the limit and %d above it, want at least %d and none", p.calls, p.early, least)
+	}
+	p.calls, p.early = 0, 0
+}
+
+// queueLikeMiddleware waits as a middleware does for a client under a leaky bucket.
+func queueLikeMiddleware(r *sim.Replica, ctx context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	d, err := r.Take(ctx, rule, key, tokens)
+	if err != nil {
+		return d, err
+	}
+	if !d.Allowed {
+		time.Sleep(d.RetryAfter)
+		return d, bucket.ErrQueueFull
+	}
+	select {
+	case <-time.After(d.Delay):
+		return d, nil
+	case <-ctx.Done():
+		r.MustRefund(d.Receipt)
+		return d, ctx.Err()
+	}
+}
+
+// 60 callers hang up after 0.1 to 8 s, without a deadline that would tell the owner, and come back.
+func TestImpatientCallersKeepTheProviderBusy(t *testing.T) {
+	sim.Long(t)
+	for _, tt := range []struct {
+		limit string
+		wait  func(*sim.Replica, context.Context, *bucket.Rule, string, int64) (bucket.Decision, error)
+	}{
+		{"10/second burst 1", (*sim.Replica).Wait},
+		{"10/second burst 1; 500/day fixed", (*sim.Replica).Wait},
+		{"10/second leaky burst 100", queueLikeMiddleware},
+	} {
+		for _, latency := range []time.Duration{sim.Latency, farLink} {
+			t.Run(fmt.Sprint(tt.limit, " across ", latency), func(t *testing.T) {
+				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+					s.Net.SetLatency(latency)
+					rule := bucket.MustRule("provider", tt.limit)
+					key, askers := s.Replicas[0].KeyOf(rule, 0), s.Replicas[1:] // so all calls are equally late
+					provider := &strictProvider{t: t, interval: time.Second / 10, burst: 1, jitter: time.Millisecond}
+					ctx, stop := context.WithCancel(s.Context())
+					var callers sync.WaitGroup
+					for i := range 60 {
+						callers.Go(func() {
+							time.Sleep(rand.N(time.Second / 10))
+							for ctx.Err() == nil {
+								ctx, hangUp := context.WithCancel(ctx)
+								timer := time.AfterFunc(100*time.Millisecond+rand.N(7900*time.Millisecond), hangUp)
+								if d, err := tt.wait(askers[i%2], ctx, rule, key, 1); err == nil && d.Allowed {
+									provider.call(1)
+								}
+								timer.Stop()
+								hangUp()
+							}
+						})
+					}
+					time.Sleep(time.Second) // the first call had no turn to wait for, so it wasn't as late
+					provider.mu.Lock()
+					provider.calls = 0
+					provider.mu.Unlock()
+					time.Sleep(40 * time.Second)
+					provider.check(leastCalls(400, latency))
+					stop()
+					callers.Wait()
+				})
+			})
+		}
+	}
+}
+
+// Each replica has 25 workers, so the queue is 37 s long, and a deploy cancels all of it.
+func TestPoolGoesOnThroughADeploy(t *testing.T) {
+	sim.Long(t)
+	for _, latency := range []time.Duration{sim.Latency, farLink} {
+		t.Run(fmt.Sprint(latency), func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				s.Net.SetLatency(latency)
+				rule := bucket.MustRule("provider", "2/second burst 1")
+				provider := &strictProvider{t: t, interval: time.Second / 2, burst: 1, jitter: 7 * latency}
+				ctx, stop := context.WithCancel(s.Context())
+				var workers sync.WaitGroup
+				work := func(r *sim.Replica) {
+					for range 25 {
+						workers.Go(func() {
+							for {
+								if _, err := r.Wait(ctx, rule, "a", 1); err != nil {
+									return
+								}
+								provider.call(1)
+							}
+						})
+					}
+				}
+				for _, r := range s.Replicas {
+					work(r)
+				}
+				time.Sleep(10 * time.Second)
+				provider.check(19)
+				began := time.Now()
+				for _, old := range s.Others() {
+					work(s.Join())
+					s.Leave(old)
+					s.Settle()
+				}
+				time.Sleep(time.Until(began.Add(72 * time.Second)))
+				provider.check(leastCalls(144, latency))
+				stop()
+				workers.Wait()
+			})
+		})
+	}
+}
+
+// A deploy ends the callers of 24 keys, while their buckets move.
+func TestDeployLeavesNoKeyLocked(t *testing.T) {
+	sim.Long(t)
+	for _, latency := range []time.Duration{sim.Latency, farLink} {
+		t.Run(fmt.Sprint(latency), func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				s.Net.SetLatency(latency)
+				rule, keys := bucket.MustRule("provider", "1/5m burst 1"), keysOf(24)
+				var callers sync.WaitGroup
+				for i := range 9 {
+					for _, key := range keys {
+						r := s.Replicas[i%3]
+						callers.Go(func() { _, _ = r.Wait(s.Context(), rule, key, 1) })
+					}
+					time.Sleep(time.Second / 2)
+				}
+				s.Deploy()
+				callers.Wait()
+				time.Sleep(time.Second)
+				for _, key := range keys {
+					if d := s.Any().MustTake(rule, key, 1); d.RetryAfter > 5*time.Minute {
+						t.Errorf("the next turn of %s is in %v, want at most 5m", key, d.RetryAfter)
+					}
+				}
+			})
+		})
+	}
+}
+
+// Callers come and hang up between deploys, crashes and splits, and no turn is given twice.
+//
+// The search leaves out two accepted prices: only the larger side of a split gets new callers, and none
+// comes between the last copy to a standby and the end of a failover.
+func TestRandomFaultsGiveNoTurnTwice(t *testing.T) {
+	sim.Long(t)
+	for seed := range size.Of[uint64](2, 2, 40) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				if seed%2 == 1 {
+					s.Net.SetLatency(farLink)
+				}
+				q := newRandomQueues(s, seed)
+				faults := []func(){q.deploy, q.crash, q.split}
+				q.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
+				for _, fault := range faults {
+					q.churn(s.Replicas)
+					fault()
+				}
+				q.churn(s.Replicas)
+				q.callers.Wait()
+				for _, k := range q.keys {
+					k.provider.check(8)
+				}
+			})
+		})
+	}
+}
+
+type randomQueues struct {
+	*sim.Cluster
+	random  *rand.Rand
+	keys    []pacedKey
+	callers sync.WaitGroup
+	hangUps []context.CancelFunc
+}
+
+type pacedKey struct {
+	rule     *bucket.Rule
+	key      string
+	provider *strictProvider
+}
+
+func newRandomQueues(s *sim.Cluster, seed uint64) *randomQueues {
+	q := &randomQueues{Cluster: s, random: rand.New(rand.NewPCG(seed, 0))}
+	for _, tt := range []struct {
+		limit string
+		burst int64
+	}{{"30/minute burst 1", 1}, {"30/minute burst 2", 2}, {"30/minute leaky burst 500", 1}, {"30/minute burst 1; 9999/day fixed", 1}} {
+		for _, key := range keysOf(2) {
+			provider := &strictProvider{t: s.T, interval: 2 * time.Second, burst: tt.burst, jitter: time.Second}
+			q.keys = append(q.keys, pacedKey{bucket.MustRule(fmt.Sprint("provider ", len(q.keys)), tt.limit), key, provider})
+		}
+	}
+	return q
+}
+
+// churn adds callers at the given replicas, and lets callers hang up wherever they are.
+func (q *randomQueues) churn(replicas []*sim.Replica) {
+	for range 100 {
+		k, r := q.keys[q.random.IntN(len(q.keys))], replicas[q.random.IntN(len(replicas))]
+		tokens := 1 + q.random.Int64N(k.provider.burst)
+		ctx, hangUp := context.WithCancel(q.Context())
+		q.hangUps = append(q.hangUps, hangUp)
+		q.callers.Go(func() {
+			_, err := r.Wait(ctx, k.rule, k.key, tokens)
+			if err == nil {
+				k.provider.call(tokens)
+			} else if !errors.Is(err, context.Canceled) && !errors.Is(err, bucket.ErrClosed) {
+				q.Errorf("Wait() = %v", err)
+			}
+		})
+		time.Sleep(time.Duration(q.random.IntN(10)) * time.Millisecond)
+		q.hangUp(q.random.IntN(2))
+	}
+	q.hangUp(15) // leaves vacant turns for the next fault
+	time.Sleep(time.Second)
+}
+
+// hangUp ends n of the recent callers.
+func (q *randomQueues) hangUp(n int) {
+	for range min(n, len(q.hangUps)) {
+		i := len(q.hangUps) - 1 - q.random.IntN(min(len(q.hangUps), 100))
+		q.hangUps[i]()
+		q.hangUps = slices.Delete(q.hangUps, i, i+1)
+	}
+}
+
+func (q *randomQueues) pick() *sim.Replica { return q.Replicas[q.random.IntN(len(q.Replicas))] }
+
+func (q *randomQueues) deploy() {
+	q.Start(1)
+	q.churn(q.Ready()) // while the buckets move
+	q.Settle()
+	q.Leave(q.pick())
+	q.Settle()
+}
+
+// crash ends a replica that has just taken partitions over, so that they go back to their former owners.
+func (q *randomQueues) crash() {
+	r := q.Join()
+	q.churn(q.Replicas)
+	q.Crash(r)
+	q.hangUp(8)
+	q.Settle()
+}
+
+func (q *randomQueues) split() {
+	alone := q.pick()
+	others := q.Others(alone)
+	q.Net.Partition([]*simnet.Host{alone.Host}, sim.Hosts(others))
+	q.hangUp(8)
+	q.SettleWithin(sim.SettlePeriod, others...)
+	q.churn(others)
+	q.Net.HealAll()
+	q.hangUp(8)
+	q.SettleWithin(4*sim.SettlePeriod, q.Replicas...)
+}
