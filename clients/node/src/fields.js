@@ -1,3 +1,5 @@
+const { inspect } = require("node:util");
+
 /** @typedef {Record<string, unknown>} Fields Those of a call's JSON body. */
 
 /**
@@ -6,6 +8,11 @@
  * @param {object} given
  */
 function fieldsOf(given) {
+  if (typeof given !== "object" || given === null) {
+    throw new TypeError(
+      `got ${inspect(given)}; give an object such as { rule: "api", key: "alice" }`,
+    );
+  }
   /** @type {Fields} */
   const fields = { ...given };
   if (Number.isFinite(fields.key) || typeof fields.key === "bigint") fields.key = `${fields.key}`;

@@ -66,10 +66,6 @@ function middlewareOf(demandOf, { failOpen = false } = {}, admit) {
     const run = async () => {
       const demand = await demandOf(request);
       if (demand === null) return next();
-      if (!demand)
-        throw new TypeError(
-          `the middleware's function returned ${demand}; return an object such as { rule, key }, or null`,
-        );
       await admit(demand, response, serve);
     };
     run().catch((error) => {

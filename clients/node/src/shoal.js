@@ -34,7 +34,8 @@ class Shoal {
    */
   async take(charge, options) {
     let signal = options?.signal;
-    if ("signal" in charge) ({ signal = signal, ...charge } = charge);
+    if (charge && typeof charge === "object" && "signal" in charge)
+      ({ signal = signal, ...charge } = charge);
     const decision = await take(this.#sidecar, charge, signal);
     if (decision.answer.delay > 0) await waitInQueue(decision, signal);
     return decision;

@@ -23,7 +23,7 @@ class Sidecar {
    */
   async post(path, body, timeout = this.timeout) {
     const reply = await this.#transport.send(path, JSON.stringify(body), timeout);
-    if (isSuccess(path, reply)) return reply;
+    if (isSuccess(path, reply) || ("book_within" in body && isTicket(reply))) return reply;
     const { status, answer, headers } = reply;
     if (isDenial(reply)) throw new Denied(answer.retry_after, headers);
     throw new ShoalError(`${path}: Shoal answered ${status}: ${explain(status, answer)}`, {
@@ -41,9 +41,14 @@ const ADMITTING_PATHS = new Set(["/take", "/peek", "/wait", "/acquire"]);
  * @param {Reply} reply
  */
 function isSuccess(path, { status, answer }) {
-  if (status === 202) return path === "/wait" && typeof answer.receipt === "string"; // a ticket
   if (status !== 200 || answer.foreign !== undefined) return false;
   return answer.allowed === true || !ADMITTING_PATHS.has(path);
+}
+
+/** @param {Reply} reply */
+function isTicket({ status, answer }) {
+  const hasTimes = typeof answer.delay === "number" && typeof answer.retry_after === "number";
+  return status === 202 && typeof answer.receipt === "string" && hasTimes;
 }
 
 /** @param {Reply} reply */

@@ -51,6 +51,7 @@ test("settings work as typed, or fail with the remedy", async () => {
   assert.throws(() => new Shoal({ token: "a\nb" }), /Shoal-Token/);
   for (const timeout of [0, "2"]) assert.throws(() => new Shoal({ timeout }), /seconds/);
   for (const path of ["usage", "/take {}\n"]) await assert.rejects(shoal.call(path), /"\/usage"/);
+  for (const charge of ["alice", undefined]) await assert.rejects(shoal.take(charge), /an object/);
   for (const wait of [undefined, "60", Number.NaN]) {
     await assert.rejects(shoal.waitForTurn({ rule: "api", key: "k", wait }), /number of seconds/);
   }

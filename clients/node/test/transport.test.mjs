@@ -159,6 +159,7 @@ test("only an answer of Shoal admits or denies", async (t) => {
     "{",
     { status: "ok" },
     { allowed: "yes" },
+    { receipt: "r", delay: 0, retry_after: 0 },
     { allowed: false, retry_after: "soon" },
   ];
   for (const reply of [200, 202, 429, 503].flatMap((status) => bodies.map((b) => [status, b]))) {
