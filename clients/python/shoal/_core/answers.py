@@ -16,14 +16,29 @@ def answer_of(path: str, reply: Reply) -> Fields:
         if path in ADMITTING_PATHS and not _admits(answer):
             raise ShoalError(f"{path}: this is no answer of Shoal: {answer!s:.200}", status)
         return answer
-    if status == 429 and answer.get("allowed") is False:
+    if status == 429 and _denies(answer):
         raise denial(answer.get("retry_after"), headers_of(reply))
     detail = answer.get("detail") or answer.get("reason") or f"{answer!s:.200}"
     raise ShoalError(f"{path}: Shoal answered {status}: {detail}", status)
 
 
 def _admits(answer: Fields) -> bool:
-    return answer.get("allowed") is True and isinstance(answer.get("delay"), (int, float))
+    return answer.get("allowed") is True and _is_time(answer.get("delay"))
+
+
+def _denies(answer: Fields) -> bool:
+    retry_after = answer.get("retry_after")
+    return answer.get("allowed") is False and (retry_after is None or _is_time(retry_after))
+
+
+def _is_time(value: object) -> bool:
+    return isinstance(value, (int, float)) and 0 <= value < math.inf
+
+
+def has_ticket(reply: Reply) -> bool:
+    answer = reply["answer"]
+    has_times = _is_time(answer.get("delay")) and _is_time(answer.get("retry_after"))
+    return reply["status"] == 202 and has_times and bool(answer.get("receipt"))
 
 
 def denial(retry_after: float | None, headers: dict[str, str]) -> Denied:

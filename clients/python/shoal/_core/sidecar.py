@@ -34,7 +34,7 @@ class Sidecar:
         try:
             reply = await call.reply()
             delay = answer_of("/take", reply)["delay"]
-            if delay > 0:
+            if delay:
                 await self.runtime.sleep(delay)
         except (Denied, ShoalError):
             raise
