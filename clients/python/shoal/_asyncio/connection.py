@@ -5,8 +5,8 @@ import math
 from typing import Protocol, cast
 
 from .._errors import ShoalError
+from .._poller import Poller
 from .._wire.endpoint import Endpoint
-from .._wire.idle import has_input
 from .._wire.plain import PlainWire
 from .._wire.reply import Wire, WireError
 from .._wire.stream import SILENCE_TIMEOUT, StreamWire
@@ -43,7 +43,7 @@ class Connection(asyncio.BufferedProtocol):
         self._wire: Wire = PlainWire(endpoint)
         self._buffer = memoryview(bytearray(_READ_SIZE))
         self._transport: asyncio.Transport | None = None  # set once connected
-        self._descriptor = -1
+        self._poller: Poller  # likewise
         self._is_open = False  # calls may be written
         self._is_retired = False  # takes no new calls, and closes after the last one
         self._is_closed = False
@@ -64,7 +64,7 @@ class Connection(asyncio.BufferedProtocol):
         if self._sent:
             is_suspect = self._loop.time() - self._silent_since > SILENCE_TIMEOUT
         else:
-            is_suspect = has_input(self._descriptor)  # a blocked loop hasn't seen the end yet
+            is_suspect = self._poller.has_input()  # a blocked loop hasn't seen the end yet
         if is_suspect:
             self._retire()
         return not is_suspect
@@ -111,7 +111,7 @@ class Connection(asyncio.BufferedProtocol):
     async def _connect(self) -> None:
         host, port = self._endpoint.host, self._endpoint.port
         self._transport, _ = await self._loop.create_connection(lambda: self, host, port)
-        self._descriptor = self._transport.get_extra_info("socket").fileno()
+        self._poller = Poller(self._transport.get_extra_info("socket").fileno())
         if self._endpoint.is_tls:
             self._transport = await self._loop.start_tls(
                 self._transport, self, self._endpoint.tls, server_hostname=host

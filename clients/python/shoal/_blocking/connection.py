@@ -1,26 +1,32 @@
 """A socket that carries one call at a time."""
 
 import socket
+import ssl
 import time
 
+from .._poller import Poller
 from .._wire.endpoint import Endpoint
-from .._wire.idle import has_input
 from .._wire.plain import PlainWire
 from .._wire.reply import Reply, Wire, WireError
 from .._wire.stream import StreamWire
 
-_READ_SIZE = 16 << 10
-_TIMEOUT_PRECISION = 0.005  # spares most calls the system call that sets a timeout
+_READ_SIZE = 16 << 10  # a whole record of TLS, so that none is left where a poll can't see it
+_LONGEST_POLL = 3600  # far below what overflows
+_TIMEOUT_PRECISION = 0.02  # by which the timeout of a socket may come early
+_WOULD_BLOCK = BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
 
 
 class Connection:
-    """Its methods raise OSError or WireError. After any exception, it must be closed."""
+    """Its methods raise OSError or WireError. After any exception, it must be closed.
+
+    The socket doesn't block, because one with a timeout needs two more system calls for each call.
+    """
 
     def __init__(self, endpoint: Endpoint, connected: socket.socket) -> None:
         self._endpoint = endpoint
         self._socket = connected
+        self._poller = Poller(connected.fileno())
         self._wire: Wire = PlainWire(endpoint)
-        self._timeout = -1.0
         self._calls = 0
 
     def __del__(self) -> None:
@@ -32,26 +38,25 @@ class Connection:
     def prepare(self, deadline: float) -> None:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self._endpoint.is_tls:
-            self._set_deadline(deadline)
+            self._socket.settimeout(time_left(deadline))
             host = self._endpoint.host
             self._socket = self._endpoint.tls.wrap_socket(self._socket, server_hostname=host)
+        self._socket.setblocking(False)
 
     def upgrade(self, deadline: float) -> None:
         self._wire = wire = StreamWire(self._socket.getsockname()[1])
-        self._set_deadline(deadline)
-        self._socket.sendall(wire.upgrade(self._endpoint))
+        self._send(wire.upgrade(self._endpoint), deadline)
         while not wire.is_upgraded:
             self._receive(deadline)
 
     def is_usable(self) -> bool:
-        return self._wire.accepted is None and not has_input(self._socket.fileno())
+        return self._wire.accepted is None and not self._poller.has_input()
 
     def exchange(self, path: str, body: str, deadline: float) -> Reply | None:
         """Make a call. None means that the sidecar hasn't looked at it."""
         number = self._calls
         self._calls += 1
-        self._set_deadline(deadline)
-        self._socket.sendall(self._wire.encode(path, body))
+        self._send(self._wire.encode(path, body), deadline)
         while self._wire.accepted is None or number < self._wire.accepted:
             for reply in self._receive(deadline):
                 if reply["call"] != number:
@@ -59,15 +64,26 @@ class Connection:
                 return reply
         return None
 
-    def _receive(self, deadline: float) -> list[Reply]:
-        self._set_deadline(deadline)
-        return self._wire.decode(self._socket.recv(_READ_SIZE))
+    def _send(self, data: bytes, deadline: float) -> None:
+        seconds = time_left(deadline)  # send nothing whose reply nobody would read
+        try:
+            sent = self._socket.send(data)
+        except _WOULD_BLOCK:
+            sent = 0
+        if sent < len(data):
+            self._socket.settimeout(seconds)
+            self._socket.sendall(data[sent:])
+            self._socket.setblocking(False)
 
-    def _set_deadline(self, deadline: float) -> None:
-        timeout = time_left(deadline)
-        if not timeout <= self._timeout <= timeout + 2 * _TIMEOUT_PRECISION:
-            self._timeout = timeout + _TIMEOUT_PRECISION
-            self._socket.settimeout(self._timeout)
+    def _receive(self, deadline: float) -> list[Reply]:
+        """Return the replies that the next bytes complete, which may be none."""
+        if not self._poller.has_input(min(time_left(deadline), _LONGEST_POLL)):
+            return []
+        try:
+            data = self._socket.recv(_READ_SIZE)
+        except _WOULD_BLOCK:
+            return []
+        return self._wire.decode(data)
 
 
 def time_left(deadline: float) -> float:
