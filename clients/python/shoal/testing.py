@@ -1,8 +1,10 @@
 """A fake sidecar for the tests of an application.
 
-with fake(shoal) as sidecar:
-    sidecar.deny("api", key="alice")
-    assert client.get("/").status_code == 429
+It serves the client that the application already has:
+
+    with fake(shoal) as sidecar:
+        sidecar.deny("api", key="alice")
+        assert client.get("/").status_code == 429
 """
 
 import json
