@@ -31,17 +31,8 @@ class PlainHttp {
     this.#agent = endpoint.newAgent({ keepAlive: true, timeout: IDLE_TIMEOUT * 1000 });
   }
 
-  /** @param {Call[]} calls */
-  send(calls) {
-    // The agent would reuse a connection that the server has just closed.
-    for (const socket of Object.values(this.#agent.freeSockets).flat()) {
-      if (socket?.readableEnded) socket.destroy();
-    }
-    for (const call of calls) this.#request(call);
-  }
-
   /** @param {Call} call */
-  #request(call) {
+  send(call) {
     const request = this.#endpoint.post(call.path, this.#agent);
     /** @param {Error} cause */
     const fail = (cause) =>

@@ -78,7 +78,7 @@ class Transport {
     const calls = this.#unsent.filter((call) => this.#calls.isOpen(call));
     this.#unsent = [];
     if (stream) stream.send(calls, time);
-    else this.#plainHttp.send(calls);
+    else for (const call of calls) this.#plainHttp.send(call);
   }
 
   async #openStream() {

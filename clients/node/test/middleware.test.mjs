@@ -63,6 +63,25 @@ for (const hangUp of ["destroy", "resetAndDestroy"]) {
   });
 }
 
+test("a client that has hung up before the middleware isn't served", async (t) => {
+  const [hasArrived, hasLeft] = [gate(), gate()];
+  const slowSlotOf = async (request) => {
+    hasArrived.open();
+    await new Promise((resolve) => request.socket.once("close", resolve));
+    hasLeft.open();
+    return slotOf(request);
+  };
+  const handle = t.mock.fn();
+  const key = newKey();
+  const socket = await pipeline(await serve(t, shoal.slotMiddleware(slowSlotOf), handle), key);
+  await hasArrived;
+  socket.destroy();
+  await hasLeft;
+  await used(shoal, "one", key); // a call for the slot would have left with this one
+  await shoal.withSlot({ rule: "one", key }, () => {});
+  assert.equal(handle.mock.callCount(), 0);
+});
+
 test("a slot is held until its response ends, while the connection stays", async (t) => {
   const [key, mayEnd] = [newKey(), gate()];
   const middleware = shoal.slotMiddleware((request) => ({ ...slotOf(request), wait: 0 }));
