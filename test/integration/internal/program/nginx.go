@@ -11,7 +11,7 @@ import (
 func NginxCommand(t testing.TB, dir, servers string) []string {
 	t.Helper()
 	// Only root can choose a user, and nginx then insists on one that exists.
-	config := "user root;\ndaemon off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\nclient_max_body_size 10m;\n"
+	config := "user root;\ndaemon off;\npid nginx.pid;\nworker_rlimit_nofile 4096;\nevents { worker_connections 2048; }\nhttp {\naccess_log off;\nclient_max_body_size 10m;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += kind + "_temp_path " + dir + ";\n"
 	}
