@@ -10,6 +10,8 @@ const { upgrade } = require("./upgrade.js");
 
 /** How long calls use plain HTTP after a stream couldn't be opened. */
 const UPGRADE_INTERVAL = 10;
+/** How long an upgrade may take before a second one begins beside it. */
+const UPGRADE_RETRY_DELAY = 1;
 /** After so long without a call, a blocked event loop may have missed the end of a connection. */
 const QUIET_PERIOD = 0.1;
 
@@ -24,9 +26,9 @@ class Transport {
   #unsent = [];
   #flushedAt = 0;
 
-  /** Whether calls wait for a new stream. They don't once that has failed or was slow. */
-  #expectsStream = true;
-  #longestHold;
+  /** @type {"unknown" | "stream" | "plain"} Unless it is plain, calls wait for a new stream. */
+  #way = "unknown";
+  #longestFirstHold;
   #nextUpgradeAt = 0;
 
   /**
@@ -37,7 +39,7 @@ class Transport {
     this.#endpoint = endpoint;
     this.#calls = new Calls(endpoint.origin, timeout);
     this.#plainHttp = new PlainHttp(endpoint, this.#calls);
-    this.#longestHold = Math.min(timeout / 4, 1);
+    this.#longestFirstHold = Math.min(timeout / 4, 1);
   }
 
   /**
@@ -70,30 +72,39 @@ class Transport {
   /** @param {number} time */
   #flush(time) {
     this.#flushedAt = time;
-    const stream = this.#stream?.acceptsCalls(time) ? this.#stream : undefined;
-    if (!stream) {
-      if (time >= this.#nextUpgradeAt) this.#openStream();
-      if (this.#expectsStream) return; // openStream flushes again
-    }
     const calls = this.#unsent.filter((call) => this.#calls.isOpen(call));
     this.#unsent = [];
-    if (stream) stream.send(calls, time);
-    else for (const call of calls) this.#plainHttp.send(call);
+    if (calls.length === 0) return;
+    if (this.#stream?.acceptsCalls(time)) return this.#stream.send(calls, time);
+    if (time >= this.#nextUpgradeAt) this.#openStream();
+    if (this.#way === "plain") for (const call of calls) this.#plainHttp.send(call);
+    else this.#unsent = calls; // openStream flushes again
   }
 
   async #openStream() {
-    /** @param {boolean} hasStream */
-    const endHold = (hasStream) => {
-      this.#expectsStream = hasStream;
-      if (this.#unsent.length > 0) this.#flush(now());
-    };
     this.#nextUpgradeAt = Infinity;
-    const hold = after(this.#longestHold, () => endHold(false)).unref();
+    const patience = this.#way === "stream" ? UPGRADE_RETRY_DELAY : this.#longestFirstHold;
+    const timer = after(patience, () => this.#onSlowUpgrade()).unref();
     const socket = await upgrade(this.#endpoint);
-    cancel(hold);
+    cancel(timer);
+    if (this.#stream?.acceptsCalls(now())) {
+      socket?.destroy(); // another try was faster
+      return;
+    }
     this.#stream = socket && new Stream(socket, this.#calls, this.#enqueue);
+    this.#way = socket ? "stream" : "plain";
     this.#nextUpgradeAt = socket ? 0 : now() + UPGRADE_INTERVAL;
-    endHold(socket !== undefined);
+    this.#flush(now());
+  }
+
+  /**
+   * Where streams have worked, the sidecar is frozen or overloaded, and a connection for each call would
+   * swamp it. A second try may reach another one. Elsewhere, an upgrade may never get an answer.
+   */
+  #onSlowUpgrade() {
+    if (this.#way === "stream") this.#nextUpgradeAt = 0;
+    else this.#way = "plain";
+    this.#flush(now());
   }
 }
 

@@ -1,6 +1,6 @@
 const { after, cancel } = require("./time.js");
 
-const UPGRADE_TIMEOUT = 10;
+const UPGRADE_TIMEOUT = 30; // outlasts the calls that wait for it
 
 /**
  * Opens a connection for a stream. It resolves to undefined after any failure, because plain HTTP

@@ -46,6 +46,16 @@ for (const [name, options] of Object.entries({
   });
 }
 
+test("where a stream has worked, calls outwait a slow upgrade, and try another", async (t) => {
+  const upgrade = (socket) => streams.length !== 2 && socket.remotePort;
+  const { shoal, calls, streams } = await scriptedSidecar(t, echo, { upgrade });
+  await take(shoal);
+  streams[0].write('{"accepted":1}\n');
+  await until(() => streams[0].readableEnded);
+  await Promise.all(Array.from({ length: 20 }, () => take(shoal)));
+  assert.equal(calls.filter((call) => call.stream && call.stream !== streams[0]).length, 20);
+});
+
 test("the end of a stream repeats only the calls that it hasn't accepted", async (t) => {
   const { shoal, calls, streams } = await scriptedSidecar(t, (call) => {
     if (call.stream !== streams[0]) return echo(call);
