@@ -20,6 +20,8 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 
+_WATCH_DELAY = 0.05  # most requests are admitted sooner, and need no task that watches their caller
+
 
 class Middleware:
     """Limits the HTTP requests of an application, and answers a denial with 429.
@@ -28,7 +30,8 @@ class Middleware:
     charges, and slot the arguments of AsyncShoal.slot. Either may return None to let the request
     pass. The slot is held until the application returns, so also during a streamed response. The
     response gets the RateLimit headers, and the application finds the AsyncDecision in
-    scope["shoal.decision"]. A Denied that the application raises becomes a 429 too.
+    scope["shoal.decision"]. A Denied that the application raises becomes a 429 too. A caller that
+    hangs up during a wait gives its place back, and doesn't reach the application.
 
     With fail_open, requests pass without limits while the sidecar is Unreachable.
     """
@@ -58,7 +61,8 @@ class Middleware:
         caller = _Caller(receive, send)
         try:
             async with AsyncExitStack() as held:
-                await self._admit(scope, caller, held)
+                held.callback(caller.stop_watching)
+                await caller.unless_gone(self._admit(scope, caller, held))
                 if not caller.has_left:
                     await self._app(scope, caller.receive, caller.send)
         except Denied as denied:
@@ -74,8 +78,7 @@ class Middleware:
                 scope[DECISION] = decision = await self._shoal.take_all(charges)
                 caller.headers = decision.headers
             if self._slot and (slot := await _result(self._slot(scope))):
-                acquiring = held.enter_async_context(self._shoal.slot(**slot))
-                await (caller.unless_gone(acquiring, held) if slot.get("wait") else acquiring)
+                await held.enter_async_context(self._shoal.slot(**slot))
         except Unreachable as error:
             if not self._fail_open:
                 raise
@@ -93,7 +96,7 @@ class _Caller:
         self._send = send
         self._read_ahead: deque[Message] = deque()
         self._watcher: asyncio.Task[None] | None = None
-        self._waiting: asyncio.Timeout | None = None
+        self._waiting: asyncio.Task[Any] | None = None  # the request's task, during its wait
 
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
@@ -106,18 +109,26 @@ class _Caller:
             await asyncio.wait([self._watcher])  # cancelling it could lose a message
         return self._read_ahead.popleft() if self._read_ahead else await self._receive()
 
-    async def unless_gone(self, wait: Awaitable[None], held: AsyncExitStack) -> None:
+    async def unless_gone(self, wait: Awaitable[None]) -> None:
         """Await wait, and cancel it if the caller hangs up. Servers cancel nothing themselves."""
-        self._watcher = asyncio.create_task(self._watch())
-        held.callback(self._watcher.cancel)
+        self._waiting = task = asyncio.current_task()
+        timer = asyncio.get_running_loop().call_later(_WATCH_DELAY, self._start_watching)
         try:
-            async with asyncio.timeout(None) as self._waiting:
-                await wait
-        except TimeoutError:
-            if not self.has_left:
+            await wait
+        except asyncio.CancelledError:
+            is_only_our_own = self.has_left and task and task.uncancel() == 0
+            if not is_only_our_own:
                 raise
         finally:
+            timer.cancel()
             self._waiting = None
+
+    def stop_watching(self) -> None:
+        if self._watcher:
+            self._watcher.cancel()
+
+    def _start_watching(self) -> None:
+        self._watcher = asyncio.create_task(self._watch())
 
     async def _watch(self) -> None:
         while self._waiting:
@@ -125,7 +136,7 @@ class _Caller:
             self._read_ahead.append(message)
             if message["type"] == "http.disconnect" and self._waiting:
                 self.has_left = True
-                self._waiting.reschedule(0)
+                self._waiting.cancel()
                 return
             if message.get("more_body"):  # reading on would keep an upload in memory
                 return

@@ -42,12 +42,23 @@ class ASGI(unittest.IsolatedAsyncioTestCase):
         async with self.shoal.slot(**self.slot):
             self.assertEqual(self.sent, [])
 
+    async def test_caller_hangs_up_in_the_queue_of_a_leaky_limit(self) -> None:
+        await self.shoal.take(rule="queue", key=self.key)
+        request = self.serve(take=lambda _: {"rule": "queue", "key": self.key})
+        await until(lambda: used("queue", self.key) == 2)
+        self.incoming.put_nowait({"type": "http.disconnect"})
+        await until(lambda: used("queue", self.key) == 1)
+        await request
+        self.assertEqual(self.sent, [])
+
     async def test_application_gets_what_was_read_during_the_wait(self) -> None:
         for has_more in False, True:
             first = {"type": "http.request", "body": b"a", "more_body": has_more}
             self.received.clear()
             self.incoming.put_nowait(first)
-            request = self.serve(slot=lambda _: self.slot)
+            async with self.shoal.slot(**self.slot):
+                request = self.serve(slot=lambda _: self.slot)
+                await until(self.incoming.empty)
             await until(lambda: self.received)
             self.assertEqual(used("one", self.key), 1)
             self.incoming.put_nowait({"type": "http.disconnect"})
