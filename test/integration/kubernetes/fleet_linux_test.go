@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/shoal-dev/shoal/internal/testutil/promise"
+	core "k8s.io/api/core/v1"
+
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
@@ -61,24 +63,23 @@ func specsAfter(t *testing.T, manifests ...string) map[string]map[string]any {
 	return specs
 }
 
-// A service that has grown applies fleet.yaml. Its counts move to the holders, and no request fails.
+// A service that has grown applies fleet.yaml. Its counts move to the holders. No requests run
+// meanwhile, because they would use the keys up again, and so hide a loss.
 func testGrowthToAFleet(t *testing.T) {
 	importProgram(t, "shoal:latest", "shoal", `["/shoal"]`)
 	a := deploy(t, "deployment/shoal", "-f", "deploy/kubernetes.yaml")
 	t.Cleanup(func() { a.kubectl("delete", "deployment/shoal-holders", "--ignore-not-found") })
 	tr := traffic.Exhaust(t, a.service)
-	tr.During(promise.MembersChange, func() {
-		a.kubectl("apply", "-f", smallFleet(t))
-		a.awaitFleet()
-	})
+	a.kubectl("apply", "-f", smallFleet(t))
+	a.awaitFleet()
 	tr.Judge()
 }
 
-// smallFleet writes a copy of fleet.yaml that fits on one machine, with two holders and two askers.
+// smallFleet writes a copy of fleet.yaml that fits on one machine, with two holders and three askers.
 func smallFleet(t *testing.T) (path string) {
 	text, err := os.ReadFile("deploy/fleet.yaml")
 	check(t, err)
-	shrink := strings.NewReplacer("replicas: 5", "replicas: 2", "replicas: 10", "replicas: 2", `{cpu: "1", memory: 1536Mi}`, "{cpu: 100m, memory: 64Mi}")
+	shrink := strings.NewReplacer("replicas: 5", "replicas: 2", "replicas: 10", "replicas: 3", `{cpu: "1", memory: 1536Mi}`, "{cpu: 100m, memory: 64Mi}")
 	path = "small-fleet.yaml"
 	check(t, os.WriteFile(path, []byte(shrink.Replace(string(text))), 0o644))
 	return path
@@ -89,8 +90,8 @@ func (a app) awaitFleet() {
 	for _, workload := range []string{"deployment/shoal-holders", a.workload} {
 		a.kubectl("rollout", "status", workload, "--timeout="+(3*program.WaitTimeout).String()) // a minute for each pod
 	}
-	program.AwaitTrue(a, "two askers that know two holders", func() bool {
+	program.AwaitTrue(a, "three askers in a fleet of five", func() bool {
 		pods := a.pods()
-		return len(pods) == 2 && traffic.HasJoined(urlOf(pods[0]), 4) && traffic.HasJoined(urlOf(pods[1]), 4)
+		return len(pods) == 3 && !slices.ContainsFunc(pods, func(pod core.Pod) bool { return !traffic.HasJoined(urlOf(pod), 5) })
 	})
 }
