@@ -24,6 +24,8 @@ const (
 	// One stream gets a fifth of them, as a key does in waiters. Beyond that each stream may have one,
 	// like any other connection.
 	maxSlowCalls = 4096
+	// slowCallSize is how many bytes of its line count as one slow call, because the call keeps them.
+	slowCallSize = 8 << 10
 	// roomTimeout is how long a stream with too many slow calls reads nothing, before it is retired.
 	// A burst of calls to healthy owners makes room much sooner.
 	roomTimeout = 50 * time.Millisecond
@@ -83,7 +85,7 @@ func (s *stream) nextLine() (line []byte, err error) {
 // answer makes the call on a line, and reports whether that has given up the turn to read.
 func (s *stream) answer(number int64, line []byte) (isSlow bool) {
 	defer s.unanswered.Done()
-	ctx := &callContext{Context: s.ctx, stream: s}
+	ctx := &callContext{Context: s.ctx, stream: s, weight: int64(1 + len(line)/slowCallSize)}
 	r, err := s.call(ctx, line)
 	if err != nil {
 		r = problemReply(err)
@@ -92,8 +94,8 @@ func (s *stream) answer(number int64, line []byte) (isSlow bool) {
 	if ctx.turnSettled.CompareAndSwap(false, true) {
 		return false
 	}
-	defer s.endSlowCall()
-	if s.slowCalls.Load() > 1 {
+	defer s.endSlowCall(ctx.weight)
+	if s.slowCalls.Load() > ctx.weight {
 		runtime.Gosched() // an owner answers many calls in one frame, so let them share a write
 	}
 	s.flush()
@@ -125,6 +127,7 @@ func (s *stream) call(ctx *callContext, line []byte) (reply, error) {
 type callContext struct {
 	context.Context
 	stream *stream
+	weight int64 // how many slow calls it counts as
 	// turnSettled is set when the turn is passed on, or the call ends with it. A goroutine that outlives
 	// the call may still ask for Done, and must not pass on the turn of a later call.
 	turnSettled atomic.Bool
@@ -141,8 +144,8 @@ func (c *callContext) passTurn() {
 		return
 	}
 	s := c.stream
-	s.slowCalls.Add(1)
-	s.api.streams.slowCalls.Add(1)
+	s.slowCalls.Add(c.weight)
+	s.api.streams.slowCalls.Add(c.weight)
 	select {
 	case s.turn <- struct{}{}:
 	default:
@@ -150,9 +153,9 @@ func (c *callContext) passTurn() {
 	}
 }
 
-func (s *stream) endSlowCall() {
-	s.slowCalls.Add(-1)
-	s.api.streams.slowCalls.Add(-1)
+func (s *stream) endSlowCall(weight int64) {
+	s.slowCalls.Add(-weight)
+	s.api.streams.slowCalls.Add(-weight)
 	select {
 	case s.slowEnded <- struct{}{}:
 	default:
@@ -160,12 +163,16 @@ func (s *stream) endSlowCall() {
 }
 
 // awaitRoom waits until the stream may have another slow call, or is retired for having too many.
+//
+// Half of its slow calls must end. If one were enough, waiters that end one by one would keep the stream
+// alive, and it would read all further calls at their pace.
 func (s *stream) awaitRoom() {
 	if s.hasRoom() {
 		return
 	}
+	half := s.slowCalls.Load() / 2
 	s.flush()
-	for timeout := time.After(roomTimeout); !s.hasRoom(); {
+	for timeout := time.After(roomTimeout); s.slowCalls.Load() > half || !s.hasRoom(); {
 		select {
 		case <-s.slowEnded:
 		case <-timeout:

@@ -272,6 +272,39 @@ func TestTooManySlowCallsRetireOnlyTheirStream(t *testing.T) {
 	})
 }
 
+// Waiters that end one by one make room all the time, but too slowly for the calls behind them.
+func TestTrickleOfSlowCallsHoldsUpNoOtherCall(t *testing.T) {
+	simulate(t, func(s *server) {
+		var lines strings.Builder
+		for i := range 1500 {
+			s.post("/block", fmt.Sprintf(`{"rule": "pace", "key": "%d", "seconds": %.2f}`, i, float64(i+1)/100))
+			fmt.Fprintf(&lines, `/wait {"rule": "pace", "key": "%d", "wait": 20}`+"\n", i)
+		}
+		stream, began := openStream(s.T, s), time.Now()
+		stream.send(lines.String() + `/take {"rule": "api", "key": "a"}` + "\n")
+		for r, ok := stream.next(); ok && r.Call != 1500 && r.Accepted == nil; r, ok = stream.next() {
+		}
+		if waited := time.Since(began); waited > 100*time.Millisecond {
+			t.Errorf("the last call was answered or handed back after %v, want at most 100ms", waited)
+		}
+	})
+}
+
+func TestLongLinesThatWaitAreBounded(t *testing.T) {
+	simulate(t, func(s *server) {
+		var lines strings.Builder
+		for i := range 300 {
+			s.post("/block", fmt.Sprintf(`{"rule": "pace", "key": "%d", "seconds": 5}`, i))
+			fmt.Fprintf(&lines, `/wait {"rule": "pace", "key": "%d", %32000s "wait": 9}`+"\n", i, "")
+		}
+		stream := openStream(s.T, s)
+		stream.send(lines.String())
+		if kept := stream.drain()[200] * 32000; kept == 0 || kept > 7<<20 {
+			t.Errorf("the waiting calls kept %d bytes of lines, want at most a fifth of 32 MiB", kept)
+		}
+	})
+}
+
 func TestClientThatNeverReads(t *testing.T) {
 	for _, line := range []string{"", `/take {"rule": "quota", "key": "a"}`, `/peek {"rule": "quota", "key": "a"}`} {
 		simulate(t, func(s *server) {
