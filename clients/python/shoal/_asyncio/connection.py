@@ -20,6 +20,9 @@ class Owner(Protocol):
     def send(self, call: Call) -> None:
         """Find another connection for a call that the sidecar hasn't looked at."""
 
+    def upgrade_timeout(self) -> float:
+        """Return the seconds after which an unanswered upgrade counts as refused."""
+
     def note_upgrade(self, has_succeeded: bool) -> None: ...
 
     def note_idle(self, connection: "Connection") -> None: ...
@@ -59,15 +62,18 @@ class Connection(asyncio.BufferedProtocol):
 
     def is_usable(self) -> bool:
         """Report whether it takes another call. If not, it never will."""
+        if not self._is_open and self._is_silent():
+            self._is_retired = True  # its calls stay, because the next upgrade may be as slow
         if self._unsent or self._is_retired or not self._is_open:
             return not self._is_retired
-        if self._sent:
-            is_suspect = self._loop.time() - self._silent_since > SILENCE_TIMEOUT
-        else:
-            is_suspect = self._poller.has_input()  # a blocked loop hasn't seen the end yet
+        # An idle connection may have ended while the event loop was blocked.
+        is_suspect = self._is_silent() if self._sent else self._poller.has_input()
         if is_suspect:
             self._retire()
         return not is_suspect
+
+    def _is_silent(self) -> bool:
+        return self._loop.time() - self._silent_since > SILENCE_TIMEOUT
 
     def send(self, call: Call) -> None:
         self._unsent.append(call)
@@ -121,7 +127,7 @@ class Connection(asyncio.BufferedProtocol):
         transport = cast(asyncio.Transport, self._transport)
         self._wire = wire = StreamWire(transport.get_extra_info("sockname")[1])
         transport.write(wire.upgrade(self._endpoint))
-        await asyncio.sleep(SILENCE_TIMEOUT)  # _read cancels this when the upgrade has succeeded
+        await asyncio.sleep(self._owner.upgrade_timeout())  # _read cancels this after a success
         self._lose("timed out")
 
     def _close_unless_open(self, opening: asyncio.Task[None]) -> None:
@@ -174,6 +180,8 @@ class Connection(asyncio.BufferedProtocol):
             self._opening.cancel()
             self._owner.note_upgrade(has_succeeded=True)
             self._begin()
+        if not self._is_open:
+            return
         if self._is_retired or self._wire.accepted is not None:
             self._retire()
         elif replies and not self._is_stream:
@@ -226,9 +234,6 @@ class Connection(asyncio.BufferedProtocol):
         self._unsent = [call for call in self._unsent if call.deadline > now]
         if deadlines := [call.deadline for call in (*self._sent.values(), *self._unsent)]:
             self._set_timer(max(min(deadlines), now + _TIMEOUT_PRECISION))
-        if not overdue:
-            return
-        if self._transport and not self._is_open:
-            self._lose("timed out")
-        else:
+        is_upgrading = self._is_stream and self._transport and not self._is_open
+        if overdue and not is_upgrading:  # an upgrade has its own timeout
             self._retire()

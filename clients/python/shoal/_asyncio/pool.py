@@ -3,9 +3,11 @@
 import asyncio
 
 from .._wire.endpoint import Endpoint
-from .._wire.stream import Upgrades
+from .._wire.stream import SILENCE_TIMEOUT, Upgrades
 from .call import Call
 from .connection import Connection
+
+_PATIENT_UPGRADE_TIMEOUT = 30
 
 
 class Pool:
@@ -15,6 +17,7 @@ class Pool:
         self._loop = loop
         self._endpoint = endpoint
         self._upgrades = Upgrades()
+        self._has_had_stream = False  # the latest upgrade has succeeded
         self._stream: Connection | None = None  # the one that gets new calls
         self._idle: dict[Connection, None] = {}  # plain connections, the latest last
         self._all: set[Connection] = set()
@@ -36,7 +39,13 @@ class Pool:
             self._stream = self._connect(is_stream=True)
         self._stream.send(call)
 
+    def upgrade_timeout(self) -> float:
+        # A proxy may never answer an upgrade. But where one has succeeded, silence means a slow
+        # sidecar, which a connection for each call would swamp.
+        return _PATIENT_UPGRADE_TIMEOUT if self._has_had_stream else SILENCE_TIMEOUT
+
     def note_upgrade(self, has_succeeded: bool) -> None:
+        self._has_had_stream = has_succeeded
         if has_succeeded:
             self._upgrades.note_success()
         else:
