@@ -4,8 +4,9 @@ import asyncio
 
 from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
-from shoal import Shoal
 from work import read_rows
+
+from shoal import Shoal
 
 SECRET_KEY = "for tests"
 ALLOWED_HOSTS = ["127.0.0.1"]
