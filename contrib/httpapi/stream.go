@@ -25,9 +25,9 @@ const (
 	streamPeriod = time.Minute
 	// stopTimeout is how long a stream has for its last replies when the server stops.
 	stopTimeout = 5 * time.Second
-	// lingerPeriod is how long a finished stream waits for its client to close the connection. Closing
-	// it with unread lines would reset it, and could destroy the last replies on their way.
-	lingerPeriod = 500 * time.Millisecond
+	// stopLinger is how long a finished stream waits for its client when the server stops. It is short,
+	// because an idle client may not watch its connection, and would delay each stop.
+	stopLinger = 500 * time.Millisecond
 )
 
 // A stream is an upgraded connection that carries a call on each line.
@@ -99,11 +99,21 @@ func (s *stream) run(conn net.Conn) {
 	s.flush()
 	s.unanswered.Wait()
 	s.flush()
+	s.linger(conn)
+}
 
+// linger waits for the client to close the connection. A line that reached a closed connection would
+// reset it, and destroy the last replies that a busy client hasn't read yet.
+func (s *stream) linger(conn net.Conn) {
 	if c, ok := conn.(interface{ CloseWrite() error }); ok {
 		_ = c.CloseWrite()
 	}
-	awaitEnd(s.ctx, lingerPeriod)
+	select {
+	case <-s.ctx.Done():
+	case <-time.After(writeTimeout):
+	case <-s.serving.Done():
+		awaitEnd(s.ctx, stopLinger)
+	}
 }
 
 // watch retires the stream when the server stops. It closes the connection when the stream has hung up,

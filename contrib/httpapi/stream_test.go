@@ -241,6 +241,34 @@ func TestStreamEndsAfterAMinute(t *testing.T) {
 	})
 }
 
+// A client whose event loop is blocked can write again before it has read its last replies. A closed
+// socket would answer with a reset, and drop them.
+func TestFinishedStreamWaitsForItsClient(t *testing.T) {
+	for pause, wantsOpen := range map[time.Duration]bool{9 * time.Second: true, 11 * time.Second: false} {
+		simulate(t, func(s *server) {
+			stream := openStream(s.T, s)
+			stream.next() // the end, after a minute
+			time.Sleep(pause)
+			if _, err := io.WriteString(stream.conn, "/take {}\n"); (err == nil) != wantsOpen {
+				t.Errorf("a write %v after the end = %v, want the connection open for 10 s", pause, err)
+			}
+		})
+	}
+}
+
+func TestIdleStreamDelaysAStopOnlyBriefly(t *testing.T) {
+	for _, age := range []time.Duration{time.Second, 61 * time.Second} {
+		simulate(t, func(s *server) {
+			go openStream(s.T, s).drain()
+			time.Sleep(age)
+			began := time.Now()
+			if _ = s.node.Close(); time.Since(began) > time.Second {
+				t.Errorf("Close took %v beside a stream of age %v, want at most 1 s", time.Since(began), age)
+			}
+		})
+	}
+}
+
 func TestHangingUpEndsTheCallsOfAStream(t *testing.T) {
 	simulate(t, func(s *server) {
 		s.expect(s.post("/acquire", `{"rule": "exports", "key": "a", "ttl": 2}`), 200, "slot")
@@ -266,8 +294,9 @@ func TestTooManySlowCallsRetireOnlyTheirStream(t *testing.T) {
 				t.Errorf("another stream got %+v, want 200", r)
 			}
 		})
-		if got := flood.drain(); len(got) != 1 || got[200] < 1000 || got[200] > 1500 {
-			t.Errorf("statuses = %v, want 200 for about 820 calls that wait and 410 that don't", got)
+		// A third of the calls needn't wait, but count as slow until the scheduler lets them finish.
+		if got := flood.drain(); len(got) != 1 || got[200] < 820 || got[200] > 1500 {
+			t.Errorf("statuses = %v, want 200 for 820 slow calls, and for about 410 more at most", got)
 		}
 	})
 }
