@@ -194,6 +194,22 @@ func TestOwnLimitOfADirectCall(t *testing.T) {
 	s.wantNot(w, "Decision")
 }
 
+// An override gives one plan a verdict, but the customer has the other plan.
+func TestDenialUnderOnePlanIsNoVerdict(t *testing.T) {
+	var db tenantRules
+	trial := bucket.MustRule("tenant@trial", "5/hour fixed")
+	s := serverOn(t, newServer(t).node, admin.Options{Rules: func() []*bucket.Rule { return append(db.listed(), trial) }})
+	serve := serveBy(s.node, db.of)
+	serve("big", 20)
+	s.ask("POST", "/limit", form("rule", "tenant@trial", "all", "keys", "limit", "8/hour fixed", "until", "1h"))
+	page := s.browse("/peek", form("key", "big"))
+	s.want(page, "This applies only if the customer has this plan. Denied: ")
+	s.wantNot(page, "verdict bad")
+	if !serve("big", 1) {
+		t.Error("big is denied")
+	}
+}
+
 func TestOverrideSaysWhomItLowers(t *testing.T) {
 	s, serve := withTenants(t)
 	serve("small", 1)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/ownlimit"
 )
 
 // A killed worker and a running request hold a customer's slots, under the last of many rules.
@@ -49,5 +50,25 @@ func TestSlotsAreShownAndFreed(t *testing.T) {
 		lower.Set("until", "1h")
 		s.want(s.confirm("/limit", lower), "Denied: 1 of 1 slots are in use.")
 		s.wantResult(s.confirm("/reset", acme), "warn", "all its slots are in use")
+	})
+}
+
+// No lease has its customer's limit, but the slots and the next lapse are facts.
+func TestSlotsUnderOwnLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		own, acme := bucket.MustRule("slots", "5 concurrent"), form("rule", "slots", "key", "acme")
+		ownlimit.Report(t.Context(), s.node, own)
+		for range 3 {
+			if _, d, err := s.node.AcquireLease(t.Context(), own, "acme", time.Hour); err != nil || !d.Allowed {
+				t.Fatal(d, err)
+			}
+		}
+		for _, path := range []string{"/peek", "/reset"} {
+			page := s.browse(path, acme)
+			s.want(page, "The key holds 3 slots. The next lease lapses in 1 h")
+			s.wantNot(page, "3 of 2")
+		}
+		s.want(s.browse("/peek", acme), "The rule&#39;s usual limit is 2 concurrent.")
 	})
 }

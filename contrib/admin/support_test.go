@@ -227,12 +227,12 @@ func TestUnblockEndsBothKindsOfBlocks(t *testing.T) {
 }
 
 func TestResetSaysWhichBlocksEnd(t *testing.T) {
-	const ends, stays, mayEnd = "The service has banned this key for another 2 h. The reset ends that ban.", "This stays, until you unblock the key", "If the service has also banned"
+	const ends, stays, mayEnd = "The reset ends a ban that the service has set, with 2 h left.", "This stays, until you unblock the key", "If the service has also banned"
 	for block, want := range map[string][]string{"": {ends}, "1h": {ends, stays}, "3h": {stays, mayEnd}} {
 		withPlans(t, func(s *server) {
 			eve := form("rule", "api@free", "key", "eve", "until", block)
 			s.take("eve")
-			s.wantNot(s.browse("/reset", eve), "banned")
+			s.wantNot(s.browse("/reset", eve), "reset ends")
 			s.ask("POST", "/block", eve) // refused without an end
 			if err := s.node.Block(s.Context(), s.rules[0], "eve", 2*time.Hour); err != nil {
 				s.Fatal(err)

@@ -34,25 +34,10 @@ func verdict(d bucket.Decision, tokens int64, usage bucket.Usage, mode bucket.Mo
 
 // describeLastCount takes the place of the verdict for a key whose next request may bring other limits.
 // It states only what has happened.
-func describeLastCount(t target, usual *bucket.Rule, usage bucket.Usage, mode bucket.Mode) (status findingStatus, text string) {
-	var counts []string
-	status = unused
-	for _, u := range usage.Limits {
-		switch {
-		case u.Used == 0:
-			continue
-		case u.CountedUnder == bucket.Limit{}:
-			return unclear, "Unknown. The key has used " + formatNumber(u.Used) + ", but it may have a limit of its own, and its owner can't tell which."
-		case u.Used >= u.CountedUnder.Capacity():
-			status = unclear
-		}
-		status, counts = min(status, hadTokens), append(counts, formatNumber(u.Used)+" of the "+formatLimit(u.CountedUnder))
-	}
-	text = "No usage."
-	if len(counts) > 0 {
-		text = "The key has used " + strings.Join(counts, " and ") + " under which it was last counted."
-	}
-	if !slices.Equal(usual.Limits(), t.Rule.Limits()) {
+func describeLastCount(t target, usual *bucket.Rule, usage bucket.Usage, mode bucket.Mode) (findingStatus, string) {
+	status, text := describeCounts(usage)
+	hasSlots := isConcurrent(usage.Limits[0].Limit)
+	if hasSlots || !slices.Equal(usual.Limits(), t.Rule.Limits()) {
 		text += " The rule's usual limit is " + formatLimits(usual.Limits()) + "."
 	}
 	if t.lastLimits != nil && !slices.Equal(t.lastLimits, t.Rule.Limits()) {
@@ -64,13 +49,44 @@ func describeLastCount(t target, usual *bucket.Rule, usage bucket.Usage, mode bu
 	return status, text + " The key's next request may bring another limit."
 }
 
+// describeCounts says what a key has used, and under which limits if its owner knows them.
+func describeCounts(usage bucket.Usage) (findingStatus, string) {
+	var counts []string
+	status := hadTokens
+	for _, u := range usage.Limits {
+		switch {
+		case u.Used == 0:
+			continue
+		case isConcurrent(u.Limit):
+			return unclear, describeHeldSlots(u)
+		case u.CountedUnder == bucket.Limit{}:
+			return unclear, "Unknown. The key has used " + formatNumber(u.Used) + ", but it may have a limit of its own, and its owner can't tell which."
+		case u.Used >= u.CountedUnder.Capacity():
+			status = unclear
+		}
+		counts = append(counts, formatNumber(u.Used)+" of the "+formatLimit(u.CountedUnder))
+	}
+	if len(counts) == 0 {
+		return unused, "No usage."
+	}
+	return status, "The key has used " + strings.Join(counts, " and ") + " under which it was last counted."
+}
+
 // describeSlots describes the usage of a concurrency limit.
 func describeSlots(u bucket.LimitUsage) string {
-	text := fmt.Sprintf("%s of %s slots are in use.", formatNumber(u.Used), formatNumber(u.Limit.Count))
-	if u.ResetAfter > 0 {
-		text += " The next lease lapses in " + formatDuration(u.ResetAfter) + ", unless it is renewed."
+	return fmt.Sprintf("%s of %s slots are in use.", formatNumber(u.Used), formatNumber(u.Limit.Count)) + nextLapse(u)
+}
+
+// describeHeldSlots is like describeSlots, but names no limit, because the key may have another one.
+func describeHeldSlots(u bucket.LimitUsage) string {
+	return "The key holds " + pluralize(u.Used, "slot") + "." + nextLapse(u)
+}
+
+func nextLapse(u bucket.LimitUsage) string {
+	if u.ResetAfter == 0 {
+		return ""
 	}
-	return text
+	return " The next lease lapses in " + formatDuration(u.ResetAfter) + ", unless it is renewed."
 }
 
 func isConcurrent(l bucket.Limit) bool { return l.Algorithm == bucket.Concurrent }
