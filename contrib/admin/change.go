@@ -42,18 +42,17 @@ func (a *admin) setMode(ctx context.Context, form url.Values, operator string) (
 	if err := change.Mode.UnmarshalText([]byte(form.Get("mode"))); err != nil {
 		return p, err
 	}
-	if s.name == "" && change.Mode == bucket.Enforce {
+	o := cluster.OverrideInfo{Change: change.String(), By: operator}
+	if s.name != "" {
+		return a.proposeOverride(ctx, form, fmt.Sprintf("Switch %s to mode %v", s.description, change.Mode), s, o)
+	}
+	if change.Mode == bucket.Enforce {
 		return p, errors.New("mode: the kill switch must be off or shadow; to restore each rule's own mode, end that override")
 	}
-	o := cluster.OverrideInfo{Change: change.String(), By: operator}
-	if s.name == "" && form.Has(askedField) {
+	if form.Has(askedField) {
 		o.ID = form.Get(idField)
 	}
-	question := fmt.Sprintf("Switch %s to mode %v", s.description, change.Mode)
-	if s.name == "" {
-		question = fmt.Sprintf("Use the kill switch in mode %v and let ALL clients in, even blocked ones,", change.Mode)
-	}
-	return a.proposeOverride(ctx, form, question, s, o)
+	return a.proposeOverride(ctx, form, fmt.Sprintf("Use the kill switch in mode %v and let ALL clients in, even blocked ones,", change.Mode), s, o)
 }
 
 // block denies a key under all plans of a rule.
@@ -79,7 +78,9 @@ func (a *admin) proposeOverride(ctx context.Context, form url.Values, question s
 	if err := checkUntil(o.Until, time.Now()); err != nil {
 		return p, err
 	}
-	s.hasOwnLimits = len(changeOf(o).Limits) > 0 && a.mayHaveOwnLimits(ctx, s)
+	if len(changeOf(o).Limits) > 0 {
+		s.hasOwnLimits = s.origin == guessed || s.key == "" && a.indexRules(a.allRules()).hasOwnLimits(ctx, s.rules[0])
+	}
 	before := a.rulesInForce(s)
 	p.Question = fmt.Sprintf("%s until %s?", question, formatDate(o.Until))
 	p.Effects = s.describeEffects(changeOf(o), before, a.predictRules(s, o))

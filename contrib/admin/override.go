@@ -96,8 +96,8 @@ func (a *admin) overridesInForce() overrideIndex {
 	return index
 }
 
-// of returns the overrides for a key under a rule, the weakest first. The digest is "" for a key
-// without overrides of its own.
+// of returns the overrides for a key under a rule, the weakest first, as cluster.Override ranks them.
+// The digest is "" for a key without overrides of its own.
 func (index overrideIndex) of(rule *bucket.Rule, digest string) (found []cluster.OverrideInfo) {
 	for _, digest := range slices.Compact([]string{"", digest}) {
 		for _, name := range namesOf(rule) {
@@ -137,21 +137,6 @@ func (a *admin) overrideWithID(id string) *cluster.OverrideInfo {
 }
 
 func isKillSwitchInForce(o cluster.OverrideInfo) bool { return o.Rule == "" && o.Ended.IsZero() }
-
-// precedence ranks an override as cluster.Override describes. From weakest to strongest, an
-// override is for a rule name, a plan, a key, a key under its plan, or all rules.
-func precedence(o cluster.OverrideInfo) (rank int) {
-	if o.Rule == "" {
-		return 4
-	}
-	if o.Digest != "" {
-		rank += 2
-	}
-	if strings.Contains(o.Rule, "@") {
-		rank++
-	}
-	return rank
-}
 
 // replaces reports whether creating o would end the earlier override. o must set only one of
 // limits, mode and block.

@@ -19,7 +19,7 @@ func verdict(d bucket.Decision, tokens int64, usage bucket.Usage, mode bucket.Mo
 	case d.WouldDeny:
 		return unclear, "Allowed only because the rule is in shadow mode: " + explainDenial(d, overrides)
 	case d.Reason == bucket.ByLimit && isConcurrent(d.Limit):
-		return denied, "Denied: " + describeSlots(usage.Limits[0])
+		return denied, "Denied: " + describeSlots(usage.Limits[0], true)
 	case !d.Allowed:
 		return denied, "Denied: " + explainDenial(d, overrides)
 	case usage.Shared:
@@ -27,7 +27,7 @@ func verdict(d bucket.Decision, tokens int64, usage bucket.Usage, mode bucket.Mo
 	case !isUsedOrBlocked(usage):
 		return unused, "No usage: nothing counts against this key."
 	case isConcurrent(usage.Limits[0].Limit):
-		return allowed, "Allowed: " + describeSlots(usage.Limits[0])
+		return allowed, "Allowed: " + describeSlots(usage.Limits[0], true)
 	}
 	return allowed, fmt.Sprintf("Allowed for a cost of %d.", tokens)
 }
@@ -58,7 +58,7 @@ func describeCounts(usage bucket.Usage) (findingStatus, string) {
 		case u.Used == 0:
 			continue
 		case isConcurrent(u.Limit):
-			return unclear, describeHeldSlots(u)
+			return unclear, describeSlots(u, false)
 		case u.CountedUnder == bucket.Limit{}:
 			return unclear, "Unknown. The key has used " + formatNumber(u.Used) + ", but it may have a limit of its own, and its owner can't tell which."
 		case u.Used >= u.CountedUnder.Capacity():
@@ -72,21 +72,16 @@ func describeCounts(usage bucket.Usage) (findingStatus, string) {
 	return status, "The key has used " + strings.Join(counts, " and ") + " under which it was last counted."
 }
 
-// describeSlots describes the usage of a concurrency limit.
-func describeSlots(u bucket.LimitUsage) string {
-	return fmt.Sprintf("%s of %s slots are in use.", formatNumber(u.Used), formatNumber(u.Limit.Count)) + nextLapse(u)
-}
-
-// describeHeldSlots is like describeSlots, but names no limit, because the key may have another one.
-func describeHeldSlots(u bucket.LimitUsage) string {
-	return "The key holds " + pluralize(u.Used, "slot") + "." + nextLapse(u)
-}
-
-func nextLapse(u bucket.LimitUsage) string {
-	if u.ResetAfter == 0 {
-		return ""
+// describeSlots describes the usage of a concurrency limit, and names the limit only if it is known.
+func describeSlots(u bucket.LimitUsage, isLimitKnown bool) string {
+	text := "The key holds " + pluralize(u.Used, "slot") + "."
+	if isLimitKnown {
+		text = fmt.Sprintf("%s of %s slots are in use.", formatNumber(u.Used), formatNumber(u.Limit.Count))
 	}
-	return " The next lease lapses in " + formatDuration(u.ResetAfter) + ", unless it is renewed."
+	if u.ResetAfter > 0 {
+		text += " The next lease lapses in " + formatDuration(u.ResetAfter) + ", unless it is renewed."
+	}
+	return text
 }
 
 func isConcurrent(l bucket.Limit) bool { return l.Algorithm == bucket.Concurrent }
