@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          fetch-depth: 0 # the step upgrade builds an earlier commit
+          fetch-depth: 0 # the steps upgrade and balancers build an earlier commit
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26.x"
@@ -23,7 +23,7 @@ jobs:
       # All steps except kubernetes; see ci.yml.
       - run: >-
           bash .ci/nightly simulator stories clusters hosts bench bugs race stress arm64 handoff ownership
-          properties slack fuzz losses upgrade database idle join large deploy fleet soak
+          properties slack fuzz losses upgrade balancers database idle join large deploy fleet soak
   newest-go:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
