@@ -14,6 +14,9 @@ var cancelBehaviors = []behavior{
 		c := r.real()
 		c.startCancellable("slot", r.of("one", "ttl", 3600)).holding().send("cancel").want("cancelled")
 		r.awaitUsed("one", 0)
+		if r.kind == blockingPython {
+			return // it would hang up on a ticket that is on its way; see the next row
+		}
 
 		c.wait(r.of("slow", "wait", 0)).ok()
 		j := c.startCancellable("wait", r.of("slow", "wait", 3600))

@@ -174,7 +174,8 @@ func healthRule(t *testing.T) *bucket.Rule {
 	return rule
 }
 
-// api is the HTTP API on a standalone node with little memory.
+// api is the HTTP API on a standalone node with little memory. It refuses streams, whose calls would
+// escape its trouble, and outlive its server.
 type api struct {
 	node        *cluster.Node
 	address     string
@@ -192,6 +193,10 @@ func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
 	must(t, err)
 	a := &api{node: node}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/stream" {
+			http.NotFound(w, r)
+			return
+		}
 		if trouble, ok := a.trouble.Load().(func()); ok {
 			trouble()
 		}
