@@ -72,9 +72,30 @@ class FakeShoal extends Shoal {
         answer: { allowed: false, retry_after: denial.retryAfter },
       };
     }
-    const answer = { allowed: true, delay: 0, receipt: "fake", slot: "fake" };
-    return { status: 200, headers: {}, answer };
+    return { status: 200, headers: {}, answer: path === "/usage" ? usage() : admission() };
   }
+}
+
+function admission() {
+  return {
+    allowed: true,
+    reason: "none",
+    limit: "fake",
+    remaining: 1,
+    retry_after: 0,
+    reset_after: 0,
+    delay: 0,
+    degraded: false,
+    free: false,
+    charged: 0,
+    receipt: "fake",
+    slot: "fake",
+  };
+}
+
+function usage() {
+  const limit = { limit: "fake", capacity: 1, used: 0, remaining: 1, debt: 0, reset_after: 0 };
+  return { limits: [limit], penalties: [], blocked_for: 0, shared: false, degraded: false };
 }
 
 /**

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Denied, Unreachable } from "shoal-ratelimit";
+import { Denied, Shoal, Unreachable } from "shoal-ratelimit";
 import { FakeShoal } from "shoal-ratelimit/testing";
+import { newKey } from "./fixtures.mjs";
 
 test("the fake records calls", async () => {
   const shoal = new FakeShoal();
@@ -19,6 +20,19 @@ test("the fake records calls", async () => {
     { path: "/acquire", rule: "one", key: "k", ttl: 10 },
     { path: "/release", rule: "one", key: "k" },
   ]);
+});
+
+test("the fake's answers have the fields of real ones", async () => {
+  const answersOf = async (shoal) => {
+    const subject = { rule: "api", key: newKey() };
+    const usage = await shoal.call("/usage", subject);
+    return [(await shoal.take(subject)).answer, usage, usage.limits[0]];
+  };
+  const fakes = await answersOf(new FakeShoal());
+  for (const [i, real] of (await answersOf(new Shoal())).entries()) {
+    for (const name of Object.keys(real))
+      assert.equal(typeof fakes[i][name], typeof real[name], name);
+  }
 });
 
 test("the fake denies and fails at once, however long a call may wait", async () => {

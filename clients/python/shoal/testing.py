@@ -66,10 +66,38 @@ class FakeSidecar:
                 if denied in self._denials:
                     denial = {"allowed": False, "retry_after": self._denials[denied]}
                     return {"call": 0, "status": 429, "headers": {}, "answer": denial}
-        answer: Fields = {"allowed": True, "delay": 0, "receipt": "fake", "slot": "fake"}
+        answer = _usage() if path == "/usage" else _admission()
         if "charges" in body:
             answer["charges"] = [answer.copy() for _ in charges]
         return {"call": 0, "status": 200, "headers": {}, "answer": answer}
+
+
+def _admission() -> Fields:
+    return {
+        "allowed": True,
+        "reason": "none",
+        "limit": "fake",
+        "remaining": 1,
+        "retry_after": 0,
+        "reset_after": 0,
+        "delay": 0,
+        "degraded": False,
+        "free": False,
+        "charged": 0,
+        "receipt": "fake",
+        "slot": "fake",
+    }
+
+
+def _usage() -> Fields:
+    limit = {"limit": "fake", "capacity": 1, "used": 0, "remaining": 1, "debt": 0, "reset_after": 0}
+    return {
+        "limits": [limit],
+        "penalties": [],
+        "blocked_for": 0,
+        "shared": False,
+        "degraded": False,
+    }
 
 
 @contextmanager
@@ -90,7 +118,9 @@ class _Session(Session):
     async def wait_for_turn(self, charge: Fields, wait: float) -> Reply:
         return await super().wait_for_turn(charge, 0)
 
-    async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:
+    async def acquire(
+        self, subject: Fields, wait: float, ttl: float, fails_open: bool = False
+    ) -> Lease:
         return await super().acquire(subject, 0, ttl)
 
 

@@ -22,6 +22,18 @@ class Fake(unittest.TestCase):
         self.assertEqual(sidecar.calls, takes + settlements)
         self.assertEqual(used("quota", key), 2)
 
+    def test_answers_have_the_fields_of_real_ones(self) -> None:
+        shoal = Shoal()
+
+        def answers() -> list[dict[str, object]]:
+            usage = shoal.call("/usage", {"rule": "quota", "key": new_key()})
+            return [shoal.take(rule="quota", key=new_key()).answer, usage, usage["limits"][0]]
+
+        real = answers()
+        with fake(shoal):
+            for got, want in zip(answers(), real, strict=True):
+                self.assertEqual(want.keys() - got.keys(), set())
+
     def test_denies_and_fails_without_waiting(self) -> None:
         shoal = AsyncShoal()
 
