@@ -7,7 +7,7 @@ const { refund, take, waitInQueue } = require("./take.js");
 
 /**
  * A response of node:http or Express, or a reply of Fastify, which has the former in raw.
- * @typedef {ServerResponse & {raw?: ServerResponse, locals?: object, send?(body: string): void}} Response
+ * @typedef {ServerResponse & {raw?: ServerResponse, locals?: {decision?: object}, send?(body: string): void}} Response
  */
 
 /**
@@ -30,7 +30,7 @@ function limitMiddleware(sidecar, chargeOf, options) {
 
 /**
  * @template Request
- * @param {Pick<api.Shoal, "withSlot">} shoal
+ * @param {import("./shoal.js").Shoal} shoal
  * @param {api.OfRequest<Request, api.SlotOptions>} slotOf
  * @param {api.MiddlewareOptions} [options]
  */
@@ -43,7 +43,7 @@ function slotMiddleware(shoal, slotOf, options) {
         onAbort(signal, resolve);
         serve();
       });
-    await shoal.withSlot({ ...slot, signal }, serveToTheEnd);
+    await shoal.withSlot({ ...slot, signal }, serveToTheEnd, options);
   });
 }
 
@@ -75,6 +75,8 @@ function middlewareOf(demandOf, { failOpen = false } = {}, admit) {
       if (!(failOpen && error instanceof Unreachable)) return next(error || new Error(`${error}`));
       if (!isFailingOpen) warn("serving requests without a limit", error);
       isFailingOpen = true;
+      response.locals ??= {};
+      response.locals.decision ??= { answer: {}, headers: {}, settle: async () => {} };
       next();
     });
   };

@@ -1,4 +1,4 @@
-const { inspect } = require("node:util");
+const { inspect, types } = require("node:util");
 const { unlessAborted } = require("./abort.js");
 const { Decision } = require("./decision.js");
 const { Endpoint } = require("./endpoint.js");
@@ -55,19 +55,27 @@ class Shoal {
    * @template T
    * @param {api.SlotOptions} options
    * @param {() => T | PromiseLike<T>} work
+   * @param {api.MiddlewareOptions} [middleware] Only slotMiddleware passes it.
    * @returns {Promise<T>}
    */
-  async withSlot({ wait = 0, ttl = DEFAULT_TTL, signal, ...fields }, work) {
+  async withSlot({ wait = 0, ttl = DEFAULT_TTL, signal, ...fields }, work, middleware) {
     const subject = fieldsOf(fields);
     const ask = async () => {
       const request = merge(subject, { ttl });
-      const { answer } = await this.#wait("/acquire", request, new Wait(wait, signal), awaitSlot);
+      const patience = new Wait(wait, signal, middleware?.failOpen);
+      const { answer } = await this.#wait("/acquire", request, patience, awaitSlot);
       return new Lease(this.#sidecar, merge(subject, { slot: answer.slot }), ttl);
     };
     const lease = await unlessAborted(signal, ask, (unwanted) => unwanted.release());
     try {
       signal?.throwIfAborted(); // work that listens for the abort would never hear it
-      return await work();
+      const result = work();
+      if (types.isGeneratorObject(result)) {
+        throw new TypeError(
+          "a generator would run after its slot is freed; read it within withSlot",
+        );
+      }
+      return await result;
     } finally {
       await lease.release();
     }

@@ -1,6 +1,6 @@
 const { inspect } = require("node:util");
 const { sleep } = require("./abort.js");
-const { Denied, isOutage, ShoalError, warn } = require("./errors.js");
+const { Denied, isOutage, ShoalError, Unreachable, warn } = require("./errors.js");
 const { clamp, now, withJitter } = require("./time.js");
 
 const SHORTEST_CALL = 0.1; // leaves the sidecar time to ask the key's owner
@@ -13,17 +13,20 @@ const LONGEST_PAUSE = 5; // after a denial, because an operator may raise the li
 class Wait {
   #start = now();
   #hasWarned = false;
+  #failsOpen;
 
   /**
    * @param {number} seconds
    * @param {AbortSignal | undefined} signal
+   * @param {boolean} failsOpen The caller goes on without a sidecar, so it doesn't wait for one.
    */
-  constructor(seconds, signal) {
+  constructor(seconds, signal, failsOpen = false) {
     if (typeof seconds !== "number" || !(seconds >= 0)) {
       throw new TypeError(`wait is ${inspect(seconds)}; give a number of seconds, such as 60`);
     }
     this.seconds = seconds;
     this.signal = signal;
+    this.#failsOpen = failsOpen;
   }
 
   left() {
@@ -55,6 +58,7 @@ class Wait {
       if (error.retryAfter === null || error.retryAfter >= this.left()) throw error;
       return this.#pause(Math.min(error.retryAfter, LONGEST_PAUSE));
     }
+    if (this.#failsOpen && error instanceof Unreachable) throw error;
     const mayPass = isOutage(error) || rejects(error, "receipt"); // another booking gets a new one
     if (!mayPass || this.left() <= 0) throw error;
     if (!this.#hasWarned) warn("waiting for the sidecar", error);

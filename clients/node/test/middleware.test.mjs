@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { Shoal } from "shoal-ratelimit";
 import {
+  allowed,
   gate,
   listen,
   newKey,
@@ -109,6 +110,36 @@ test("a client that hangs up in a leaky queue gives its turn back", async (t) =>
   await until(async () => (await used(shoal, "queue", key)) === 2);
   socket.destroy();
   await until(async () => (await used(shoal, "queue", key)) === 1);
+});
+
+test("a request waits for an absent sidecar, unless it fails open", async (t) => {
+  const { shoal, server, url } = await scriptedSidecar(t, () => allowed);
+  server.close();
+  const patient = statusOf(t, shoal.slotMiddleware(slotOf));
+  await once(process, "warning");
+
+  const endless = () => ({ rule: "one", key: "k", wait: Infinity });
+  const open = await serve(t, shoal.slotMiddleware(endless, { failOpen: true }));
+  const get = async () => (await fetch(open, { signal: AbortSignal.timeout(30_000) })).status;
+  const moreThanAskAtOnce = Array.from({ length: 40 }, get);
+  assert.deepEqual(new Set(await Promise.all(moreThanAskAtOnce)), new Set([200]));
+
+  server.listen(new URL(url).port, "127.0.0.1");
+  assert.equal(await patient, 200);
+});
+
+test("a handler can settle a request that has failed open", async (t) => {
+  const absent = new Shoal({ url: await stoppedServer(t) });
+  const middleware = absent.middleware(() => ({ rule: "api", key: "k" }), { failOpen: true });
+  const url = await serve(t, middleware, async (response) => {
+    try {
+      await response.locals.decision.settle(0);
+      response.end("settled");
+    } catch (error) {
+      response.end(`${error}`);
+    }
+  });
+  assert.equal(await (await fetch(url)).text(), "settled");
 });
 
 for (const kind of ["middleware", "slotMiddleware"]) {

@@ -48,7 +48,7 @@ export interface ShoalOptions {
 }
 
 export interface MiddlewareOptions {
-  /** Serves requests without a limit, and without a decision, while the sidecar is Unreachable. */
+  /** Serves requests at once while the sidecar is Unreachable, with a decision that is empty. */
   failOpen?: boolean | undefined;
 }
 

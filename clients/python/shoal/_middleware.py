@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 
 from ._errors import Denied, Unreachable, log
 from ._fields import Charge
+from ._wire.reply import Reply
 
 Charges = Charge | Sequence[Charge] | None
 
@@ -18,6 +19,11 @@ def list_of(charges: Charges) -> Sequence[Charge]:
 
 def denial_headers(denied: Denied) -> dict[str, str]:
     return {"Content-Type": "text/plain", "Content-Length": str(len(DENIAL_BODY)), **denied.headers}
+
+
+def empty_reply() -> Reply:
+    """Return the reply for the decision of a request that has failed open."""
+    return {"call": 0, "status": 200, "headers": {}, "answer": {}}
 
 
 class OutageLog:

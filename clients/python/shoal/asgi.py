@@ -4,13 +4,21 @@ import asyncio
 import inspect
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from typing import Any, TypeVar
 
-from ._asyncio.client import AsyncShoal
+from ._asyncio.client import AsyncDecision, AsyncShoal
 from ._errors import Denied, Unreachable
 from ._fields import SlotRequest
-from ._middleware import DECISION, DENIAL_BODY, Charges, OutageLog, denial_headers, list_of
+from ._middleware import (
+    DECISION,
+    DENIAL_BODY,
+    Charges,
+    OutageLog,
+    denial_headers,
+    empty_reply,
+    list_of,
+)
 
 __all__ = ["Middleware"]
 
@@ -21,6 +29,7 @@ Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 
 _WATCH_DELAY = 0.05  # most requests are admitted sooner, and need no task that watches their caller
+_CALLER_HAS_LEFT = 499  # the status that nginx logs for it
 
 
 class Middleware:
@@ -33,7 +42,7 @@ class Middleware:
     scope["shoal.decision"]. A Denied that the application raises becomes a 429 too. A caller that
     hangs up during a wait gives its place back, and doesn't reach the application.
 
-    With fail_open, requests pass without limits while the sidecar is Unreachable.
+    With fail_open, requests pass at once while the sidecar is Unreachable, with an empty decision.
     """
 
     def __init__(
@@ -63,26 +72,31 @@ class Middleware:
             async with AsyncExitStack() as held:
                 held.callback(caller.stop_watching)
                 await caller.unless_gone(self._admit(scope, caller, held))
-                if not caller.has_left:
-                    await self._app(scope, caller.receive, caller.send)
+                if caller.has_left:
+                    # Outer middleware, such as Starlette's, fails without a response.
+                    with suppress(OSError):  # a server may refuse to send it
+                        await _respond(send, _CALLER_HAS_LEFT, {}, b"")
+                    return
+                await self._app(scope, caller.receive, caller.send)
         except Denied as denied:
             if caller.has_response:
                 raise
-            headers = _encode(denial_headers(denied))
-            await send({"type": "http.response.start", "status": 429, "headers": headers})
-            await send({"type": "http.response.body", "body": DENIAL_BODY})
+            await _respond(send, 429, denial_headers(denied), DENIAL_BODY)
 
     async def _admit(self, scope: Scope, caller: "_Caller", held: AsyncExitStack) -> None:
         try:
             if self._take and (charges := list_of(await _result(self._take(scope)))):
                 scope[DECISION] = decision = await self._shoal.take_all(charges)
                 caller.headers = decision.headers
-            if self._slot and (slot := await _result(self._slot(scope))):
-                await held.enter_async_context(self._shoal.slot(**slot))
+            if self._slot and (request := await _result(self._slot(scope))):
+                slot = self._shoal.slot(**request)
+                slot._fails_open = self._fail_open
+                await held.enter_async_context(slot)
         except Unreachable as error:
             if not self._fail_open:
                 raise
             self._outages.note(error)
+            scope.setdefault(DECISION, AsyncDecision(self._shoal, [], empty_reply()))
 
 
 class _Caller:
@@ -140,6 +154,11 @@ class _Caller:
                 return
             if message.get("more_body"):  # reading on would keep an upload in memory
                 return
+
+
+async def _respond(send: Send, status: int, headers: Mapping[str, str], body: bytes) -> None:
+    await send({"type": "http.response.start", "status": status, "headers": _encode(headers)})
+    await send({"type": "http.response.body", "body": body})
 
 
 async def _result(value: T | Awaitable[T]) -> T:

@@ -5,10 +5,18 @@ from contextlib import ExitStack
 from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-from ._blocking.client import Shoal
+from ._blocking.client import Decision, Shoal
 from ._errors import Denied, Unreachable
 from ._fields import SlotRequest
-from ._middleware import DECISION, DENIAL_BODY, Charges, OutageLog, denial_headers, list_of
+from ._middleware import (
+    DECISION,
+    DENIAL_BODY,
+    Charges,
+    OutageLog,
+    denial_headers,
+    empty_reply,
+    list_of,
+)
 
 __all__ = ["Middleware", "too_many_requests"]
 
@@ -21,7 +29,7 @@ class Middleware:
     until the response has been sent or its caller has hung up. The response gets the RateLimit
     headers, and the application finds the Decision in environ["shoal.decision"].
 
-    With fail_open, requests pass without limits while the sidecar is Unreachable.
+    With fail_open, requests pass at once while the sidecar is Unreachable, with an empty decision.
     """
 
     def __init__(
@@ -64,13 +72,16 @@ class Middleware:
             if charges := list_of(self._take and self._take(environ)):
                 environ[DECISION] = decision = self._shoal.take_all(charges)
                 headers.extend(decision.headers.items())
-            if slot := self._slot and self._slot(environ):
-                held.enter_context(self._shoal.slot(**slot))
+            if request := self._slot and self._slot(environ):
+                slot = self._shoal.slot(**request)
+                slot._fails_open = self._fail_open
+                held.enter_context(slot)
                 return True
         except Unreachable as error:
             if not self._fail_open:
                 raise
             self._outages.note(error)
+            environ.setdefault(DECISION, Decision(self._shoal, [], empty_reply()))
         return False
 
 

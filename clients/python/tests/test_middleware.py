@@ -1,15 +1,23 @@
 """The middleware at its interfaces. TestPythonManual runs it in real frameworks."""
 
 import asyncio
+import socket
 import unittest
 from collections.abc import Iterable
+from contextlib import AbstractContextManager, suppress
+from errno import ECONNREFUSED
 from typing import Any
+from unittest.mock import patch
 from wsgiref.types import StartResponse, WSGIEnvironment
 
 from shoal import AsyncShoal, Denied, Shoal, ShoalError, SlotRequest, Unreachable, asgi, wsgi
 from shoal.testing import fake
 
 from .support import LONG_TTL, PATIENCE, new_key, until, used
+
+
+def refused_connections() -> AbstractContextManager[object]:
+    return patch.object(socket.socket, "connect", side_effect=OSError(ECONNREFUSED, "refused"))
 
 
 class ASGI(unittest.IsolatedAsyncioTestCase):
@@ -40,7 +48,7 @@ class ASGI(unittest.IsolatedAsyncioTestCase):
             self.incoming.put_nowait({"type": "http.disconnect"})
             await request
         async with self.shoal.slot(**self.slot):
-            self.assertEqual(self.sent, [])
+            self.assertEqual([message.get("status") for message in self.sent], [499, None])
 
     async def test_caller_hangs_up_in_the_queue_of_a_leaky_limit(self) -> None:
         await self.shoal.take(rule="queue", key=self.key)
@@ -49,7 +57,17 @@ class ASGI(unittest.IsolatedAsyncioTestCase):
         self.incoming.put_nowait({"type": "http.disconnect"})
         await until(lambda: used("queue", self.key) == 1)
         await request
-        self.assertEqual(self.sent, [])
+        self.assertEqual([message.get("status") for message in self.sent], [499, None])
+
+    async def test_server_refuses_to_send_to_a_caller_that_has_left(self) -> None:
+        async def send(message: asgi.Message) -> None:
+            raise OSError("the connection is closed")
+
+        middleware = asgi.Middleware(self.app, self.shoal, slot=lambda _: self.slot)
+        self.incoming.put_nowait({"type": "http.disconnect"})
+        async with self.shoal.slot(**self.slot):
+            await middleware({"type": "http"}, self.incoming.get, send)
+        self.assertEqual(self.received, [])
 
     async def test_application_gets_what_was_read_during_the_wait(self) -> None:
         for has_more in False, True:
@@ -91,6 +109,21 @@ class ASGI(unittest.IsolatedAsyncioTestCase):
                 await self.serve(take=take, fail_open=True)
         self.assertEqual([message["status"] for message in self.sent], [200])
 
+    async def test_application_can_settle_after_failing_open(self) -> None:
+        async def app(scope: asgi.Scope, receive: asgi.Receive, send: asgi.Send) -> None:
+            await scope["shoal.decision"].settle(0)
+
+        with refused_connections(), self.assertLogs("shoal") as logs:
+            await self.serve(app, take=lambda _: {"rule": "quota", "key": "k"}, fail_open=True)
+        self.assertEqual(len(logs.output), 1, logs.output)
+
+    async def test_failing_open_doesnt_wait_for_the_sidecar(self) -> None:
+        self.incoming.put_nowait({"type": "http.request", "more_body": True})
+        self.incoming.put_nowait({"type": "http.disconnect"})
+        with refused_connections(), self.assertLogs("shoal") as logs:
+            await self.serve(slot=lambda _: self.slot, fail_open=True)
+        self.assertEqual((self.sent[0]["status"], len(logs.output)), (200, 1), logs.output)
+
 
 class WSGI(unittest.TestCase):
     def setUp(self) -> None:
@@ -126,3 +159,19 @@ class WSGI(unittest.TestCase):
             sidecar.fail(ShoalError("timed out"))
             self.assertRaises(ShoalError, self.serve, slot=lambda _: self.slot, fail_open=True)
         self.assertEqual(self.statuses, ["200"])
+
+    def test_only_failing_open_ends_the_wait_for_the_sidecar(self) -> None:
+        for fail_open, want in (False, "waiting for the sidecar"), (True, "without limits"):
+            with refused_connections(), self.assertLogs("shoal") as logs, suppress(Unreachable):
+                self.serve(slot=lambda _: {**self.slot, "wait": 0.5}, fail_open=fail_open)
+            self.assertIn(want, logs.output[0])
+        self.assertEqual(self.statuses, ["200"])
+
+    def test_application_can_settle_after_failing_open(self) -> None:
+        def app(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+            environ["shoal.decision"].settle(0)
+            return []
+
+        with refused_connections(), self.assertLogs("shoal") as logs:
+            self.serve(app, take=lambda _: {"rule": "quota", "key": "k"}, fail_open=True)
+        self.assertEqual(len(logs.output), 1, logs.output)

@@ -83,11 +83,12 @@ class AsyncSlot:
     def __init__(self, shoal: AsyncShoal, subject: Fields, wait: float, ttl: float) -> None:
         self._shoal = shoal
         self._request = subject, wait, ttl
+        self._fails_open = False  # only middleware sets it
         self._held: list[tuple[Session, Lease]] = []  # one is as good as another
 
     async def __aenter__(self) -> None:
         session = self._shoal._session()
-        self._held.append((session, await session.acquire(*self._request)))
+        self._held.append((session, await session.acquire(*self._request, self._fails_open)))
 
     async def __aexit__(self, *exception: object) -> None:
         session, lease = self._held.pop()

@@ -84,11 +84,13 @@ class Slot:
     def __init__(self, shoal: Shoal, subject: Fields, wait: float, ttl: float) -> None:
         self._shoal = shoal
         self._request = subject, wait, ttl
+        self._fails_open = False  # only middleware sets it
         self._held: list[tuple[int, Session, Lease]] = []  # one is as good as another
 
     def __enter__(self) -> None:
         session = self._shoal._session()
-        self._held.append((os.getpid(), session, run(session.acquire(*self._request))))
+        lease = run(session.acquire(*self._request, self._fails_open))
+        self._held.append((os.getpid(), session, lease))
 
     def __exit__(self, *exception: object) -> None:
         process, session, lease = self._held.pop()

@@ -25,6 +25,8 @@ class BaseDecision:
 
     async def _settle(self, cost: float | Sequence[float]) -> None:
         count = len(self._charges)
+        if count == 0:  # a middleware has failed open
+            return
         costs = cost if isinstance(cost, Sequence) and not isinstance(cost, str) else [cost] * count
         if len(costs) != count:
             raise ValueError(f"got {len(costs)} costs for {count} charges")

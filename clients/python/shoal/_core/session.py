@@ -18,7 +18,9 @@ class Session:
     async def wait_for_turn(self, charge: Fields, wait: float) -> Reply:
         return await TurnWait(self.sidecar, self._lines, charge, wait).run()
 
-    async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:
+    async def acquire(
+        self, subject: Fields, wait: float, ttl: float, fails_open: bool = False
+    ) -> Lease:
         """Take a slot, which the caller must pass to leases.end."""
-        reply = await SlotWait(self.sidecar, self._lines, subject, wait, ttl).run()
+        reply = await SlotWait(self.sidecar, self._lines, subject, wait, ttl, fails_open).run()
         return self.leases.begin({**subject, "slot": reply["answer"]["slot"]}, ttl)
