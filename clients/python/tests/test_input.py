@@ -7,15 +7,25 @@ from decimal import Decimal
 from email.utils import formatdate
 from fractions import Fraction
 from typing import Any
+from unittest.mock import patch
 from uuid import UUID
 
 from shoal import Shoal, ShoalError, retry_after
 from shoal._fields import clean
 
+from .script import Script
 from .support import new_key, used
 
 
 class Input(unittest.TestCase):
+    def test_any_call_adds_its_wait_to_the_timeout(self) -> None:
+        shoal, script = Shoal(), Script((20, 200, {"allowed": True, "delay": 0}))
+        with patch.object(shoal, "_session", lambda: script.session):
+            self.assertTrue(
+                shoal.call("/wait", {"rule": "paced", "key": "k", "wait": 20})["allowed"]
+            )
+            self.assertRaises(ShoalError, shoal.call, "/take", {"rule": "paced", "key": "k"})
+
     def test_conversions(self) -> None:
         for name, value, want in [
             ("key", 42, "42"),

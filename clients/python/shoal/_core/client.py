@@ -42,4 +42,7 @@ class Client(ABC):
     async def _call(self, path: str, body: Mapping[str, object]) -> Fields:
         if not (path.startswith("/") and path[1:].isalpha()):  # a line break would add a call
             raise ValueError(f"the path is {path!r}; write it like /usage")
-        return await self._session().sidecar.call(path, clean(body), self._timeout)
+        fields = clean(body)
+        wait = fields.get("wait")
+        timeout = self._timeout + (max(0, wait) if isinstance(wait, (int, float)) else 0)
+        return await self._session().sidecar.call(path, fields, timeout)
