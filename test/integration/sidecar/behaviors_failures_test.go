@@ -44,7 +44,7 @@ var failureBehaviors = []behavior{
 		c, m := r.mocked()
 		for _, status := range []int{201, 202, 302, 400, 500, 503} {
 			j, reply := c.take(r.of("api")), allowedReply("r")
-			reply.status, reply.headers["location"] = status, m.server.URL+"/elsewhere"
+			reply.status, reply.headers["location"] = status, mockPath+"/elsewhere"
 			m.next("/take").reply(reply)
 			if o := j.want("ShoalError"); o.Status != status {
 				r.Errorf("the error has the status %d, want %d", o.Status, status)

@@ -176,7 +176,7 @@ func (r *trial) real() *client {
 // mocked returns a client of a mock.
 func (r *trial) mocked() (*client, *mock) {
 	m := startMock(r.T, r.table, r.way)
-	return r.clientAt(m.server.URL), m
+	return r.clientAt(m.server.URL + mockPath), m
 }
 
 // streaming is like mocked, and waits until the client uses a stream. On a busy machine, it can find the

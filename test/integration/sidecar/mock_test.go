@@ -77,13 +77,16 @@ func problemReply(status int, field string) mockReply {
 func unavailableReply() mockReply { return problemReply(503, "") }
 func doneReply() mockReply        { return mockReply{200, map[string]string{}, "{}"} }
 
+// mockPath keeps out late calls from the clients of other tests, whose server had the same port.
+const mockPath = "/mock"
+
 // startMock starts a mock, which keeps its port until the end of owner.
 func startMock(t, owner *testing.T, w way) *mock {
 	m := &mock{t: t, calls: make(chan *mockCall, 1000), upgrade: http.NotFound}
 	if w == overStream {
 		m.upgrade = m.serveStream
 	}
-	m.server = httptest.NewServer(http.HandlerFunc(m.serve))
+	m.server = httptest.NewServer(http.StripPrefix(mockPath, http.HandlerFunc(m.serve)))
 	t.Cleanup(m.closeConnections)
 	owner.Cleanup(func() {
 		m.closeConnections()
