@@ -16,6 +16,7 @@ type slowTrips struct {
 	count       int
 	first, last clock.Instant // when the first and the last of the slow frames were sent
 	fastest     time.Duration
+	latest      time.Duration
 	isLogged    bool
 }
 
@@ -30,7 +31,12 @@ func (s *slowTrips) add(sent, now clock.Instant, limit time.Duration) {
 	if s.count == 0 {
 		s.first, s.fastest = sent, trip
 	}
-	s.count, s.last, s.fastest = s.count+1, sent, min(s.fastest, trip)
+	s.count, s.last, s.fastest, s.latest = s.count+1, sent, min(s.fastest, trip), trip
+}
+
+// answersTooLate reports whether the last round trip took longer than a request waits. p.mu is held.
+func (p *Peer) answersTooLate() bool {
+	return p.slowTrips.count > 0 && p.slowTrips.latest > p.config.Lag.StretchTimeout(p.config.Timeout)
 }
 
 // warnIfSlow warns if round trips have been slow for a while. It warns again only after a fast one.
