@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -111,6 +112,46 @@ func TestSlowSideInventsNoCharge(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A slow holder charges the requests that reach it, and so does its standby. The standby's reports
+// come so late that a holder that had got all requests would have forgotten them. Each request has
+// a key of its own, so that lost charges can't hide invented ones.
+func TestSlowHolderInventsFewCharges(t *testing.T) {
+	sim.Long(t)
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		const delay, interval, batch, rounds = 1500 * time.Millisecond, 10 * time.Millisecond, 10, 2000
+		slow, askers := s.Replicas[0], s.Start(2, func(c *cluster.Config) { c.AskOnly = true })
+		s.Settle()
+		rule, keys := bucket.MustRule("quota", "1000/month calendar from 15"), keysOf(batch*rounds)
+		inBatches := func(call func(asker *sim.Replica, key string)) {
+			var calls sync.WaitGroup
+			for some := range slices.Chunk(keys, batch) {
+				for i, key := range some {
+					calls.Go(func() { call(askers[i%len(askers)], key) })
+				}
+				time.Sleep(interval)
+			}
+			calls.Wait()
+		}
+		time.AfterFunc(time.Second, func() { slow.Host.SetDelay(delay) })
+		inBatches(func(asker *sim.Replica, key string) { byTake(s.Context(), asker, rule, key) })
+		reunite(s)
+		var twice atomic.Int64
+		inBatches(func(asker *sim.Replica, key string) {
+			u, err := asker.Usage(s.Context(), rule, key)
+			if err != nil {
+				s.Error(err)
+			} else if u.Limits[0].Used > 1 {
+				twice.Add(1)
+			}
+		})
+		s.Logf("%d of %d requests count twice", twice.Load(), len(keys))
+		// The slow holder owns a third of the keys.
+		if inFlight := int64(batch * sim.RequestTimeout / interval / 3); twice.Load() > inFlight {
+			s.Errorf("that is more than the %d that were in flight when the delay began", inFlight)
+		}
+	})
 }
 
 // meter records the served requests of a key.
