@@ -117,13 +117,13 @@ func TestSlowSideInventsNoCharge(t *testing.T) {
 // A slow holder charges the requests that reach it, and so does its standby. The standby's reports
 // come so late that a holder that had got all requests would have forgotten them. Each request has
 // a key of its own, so that lost charges can't hide invented ones.
-func TestSlowHolderInventsFewCharges(t *testing.T) {
+func TestSlowHoldersInventFewCharges(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		const delay, interval, batch, rounds = 1500 * time.Millisecond, 10 * time.Millisecond, 10, 2000
-		slow, askers := s.Replicas[0], s.Start(2, func(c *cluster.Config) { c.AskOnly = true })
+		slow, askers := s.Replicas[:2], s.Start(2, func(c *cluster.Config) { c.AskOnly = true })
 		s.Settle()
-		rule, keys := bucket.MustRule("quota", "1000/month calendar from 15"), keysOf(batch*rounds)
+		rule, keys := bucket.MustRule("quota", "1000/month calendar from 15; policy deny"), keysOf(batch*rounds)
 		inBatches := func(call func(asker *sim.Replica, key string)) {
 			var calls sync.WaitGroup
 			for some := range slices.Chunk(keys, batch) {
@@ -134,8 +134,13 @@ func TestSlowHolderInventsFewCharges(t *testing.T) {
 			}
 			calls.Wait()
 		}
-		time.AfterFunc(time.Second, func() { slow.Host.SetDelay(delay) })
-		inBatches(func(asker *sim.Replica, key string) { byTake(s.Context(), asker, rule, key) })
+		time.AfterFunc(time.Second, func() {
+			for _, r := range slow {
+				r.Host.SetDelay(delay)
+			}
+		})
+		time.AfterFunc(rounds*interval, s.Calm)
+		inBatches(func(asker *sim.Replica, key string) { byWait(s.Context(), asker, rule, key) })
 		reunite(s)
 		var twice atomic.Int64
 		inBatches(func(asker *sim.Replica, key string) {
@@ -147,9 +152,10 @@ func TestSlowHolderInventsFewCharges(t *testing.T) {
 			}
 		})
 		s.Logf("%d of %d requests count twice", twice.Load(), len(keys))
-		// The slow holder owns a third of the keys.
-		if inFlight := int64(batch * sim.RequestTimeout / interval / 3); twice.Load() > inFlight {
-			s.Errorf("that is more than the %d that were in flight when the delay began", inFlight)
+		// Two slow holders are overlapping faults, so this is a budget. Runs measure up to 1.4 %, and
+		// from 6 % if the holders get all requests.
+		if budget := int64(len(keys)) * 4 / 100; twice.Load() > budget {
+			s.Errorf("want at most %d", budget)
 		}
 	})
 }
