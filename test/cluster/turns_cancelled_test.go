@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 	"github.com/shoal-dev/shoal/test/simnet"
@@ -321,4 +322,48 @@ func (q *randomQueues) split() {
 	q.Net.HealAll()
 	q.hangUp(8)
 	q.SettleWithin(4*sim.SettlePeriod, q.Replicas...)
+}
+
+// An override changes one of two limits under a backlog, and ends. Each time all callers book again, and the
+// two queues no longer agree about their order, so their former turns must go to nobody.
+func TestChangedLimitGivesNoTurnTwice(t *testing.T) {
+	sim.Long(t)
+	for _, change := range []string{"60/minute burst 4", "180/minute burst 4"} {
+		t.Run(change, func(t *testing.T) {
+			sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+				r, rule := s.Replicas[0], bucket.MustRule("provider", "120/minute burst 4; 200/2m burst 6")
+				ctx, stop := context.WithCancel(s.Context())
+				var workers sync.WaitGroup
+				var providers []*strictProvider
+				for seed, key := range keysOf(20) {
+					provider := &strictProvider{t: t, interval: 600 * time.Millisecond, burst: 6, jitter: time.Millisecond}
+					providers = append(providers, provider)
+					for i := range uint64(20) {
+						random := rand.New(rand.NewPCG(uint64(seed), i))
+						workers.Go(func() {
+							for {
+								time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
+								tokens := 1 + random.Int64N(4)
+								if _, err := r.Wait(ctx, rule, key, tokens); err != nil {
+									return
+								}
+								provider.call(tokens)
+							}
+						})
+					}
+				}
+				time.Sleep(40 * time.Second)
+				override := cluster.Override{Rule: "provider", AllKeys: true, Change: change, By: "test", Until: time.Now().Add(8 * time.Second)}
+				if _, err := r.Override(ctx, override); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(130 * time.Second)
+				stop()
+				workers.Wait()
+				for _, provider := range providers {
+					provider.check(50) // 30 come before the change
+				}
+			})
+		})
+	}
 }
