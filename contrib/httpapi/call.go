@@ -51,9 +51,9 @@ func (a *api) newEndpoints() map[string]endpoint {
 		"/unblock": {answer: a.unblock, maxBodySize: maxBodySize},
 		"/reset":   {answer: a.reset, maxBodySize: maxBodySize},
 		"/usage":   {answer: a.usage, maxBodySize: maxBodySize},
-		"/acquire": {answer: a.acquire, maxBodySize: maxBodySize},
-		"/renew":   {answer: a.renew, maxBodySize: maxBodySize},
-		"/release": {answer: a.release, maxBodySize: maxBodySize},
+		"/acquire": {answer: a.acquire, maxBodySize: maxBodySize, announcesWaits: true},
+		"/renew":   {answer: a.renew, maxBodySize: maxBodySize, announcesWaits: true},
+		"/release": {answer: a.release, maxBodySize: maxBodySize, announcesWaits: true},
 	}
 }
 

@@ -24,7 +24,7 @@ func (r *replicas) lease(id replica.Incarnation, number uint64, ttl time.Duratio
 	if slot == nil {
 		r.Fatalf("replica %d got no slot", id)
 	}
-	return slot.Lease(number, ttl)
+	return slot.Lease(context.Background(), number, ttl)
 }
 
 func (r *replicas) must(err error) {
@@ -122,7 +122,7 @@ func TestSlotBecomesALeaseAtOnce(t *testing.T) {
 						return
 					}
 					number := numbers.Add(1)
-					_ = slot.Lease(number, time.Hour)
+					_ = slot.Lease(context.Background(), number, time.Hour)
 					if n := running.Add(1); n > limit {
 						t.Errorf("%d jobs run, want at most %d", n, limit)
 					}
@@ -208,7 +208,7 @@ func TestChangesWithoutTheOwnerReachTheNextOne(t *testing.T) {
 					t.Fatalf("lease %d: AcquireShare(2) granted = %t, want %t", number, got, want)
 				}
 				if slot != nil {
-					r.must(slot.Lease(2+number, time.Hour))
+					r.must(slot.Lease(context.Background(), 2+number, time.Hour))
 				}
 			}
 			time.Sleep(5 * time.Second)
