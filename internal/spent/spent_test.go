@@ -19,6 +19,9 @@ func TestNoClientNamesASpentBucket(t *testing.T) {
 		if holder, isSpentKey := ClientKey(Escape(a)); isSpentKey {
 			t.Errorf("the key %q names the spent bucket of %q", a, holder)
 		}
+		if Escape(a) == UnrankedKey(b) {
+			t.Errorf("the key %q names the record %q", a, b)
+		}
 		if a != b && Escape(a) == Escape(b) {
 			t.Errorf("the keys %q and %q share a bucket", a, b)
 		}
