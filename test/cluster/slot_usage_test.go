@@ -103,7 +103,8 @@ func TestSlotsWithoutAnOwner(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule, owner, r := bucket.MustRule("exports", "3 concurrent"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
-		s.Crash(owner)
+		owner.Pause() // after a crash, the takeover could come before the last call
+		defer owner.Resume()
 		for range 2 {
 			peeked, err := r.Peek(s.Context(), rule, key, 1)
 			_, acquired, _ := r.Acquire(s.Context(), rule, key)
