@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // TestBacklogs in package outgoing shows how AdmitJob paces whole backlogs.
@@ -50,6 +51,7 @@ func askAtOnce(t *testing.T, nodes []*Node, rule *bucket.Rule, jobs int) (startT
 // Jobs start at the pace of the calls for 6 s. The next ones come back at that pace for 5 minutes, and
 // the rest in the second half of that time. That takes two more buckets, which end with the backlog.
 func TestAdmitJobSpacesStartsAndReturns(t *testing.T) {
+	size.Long(t)
 	testSpacing(t, 3, bucket.MustRule("provider", "1/second burst 1"))
 	testSpacing(t, 1, bucket.MustRule("provider", "60/minute leaky"))
 }

@@ -7,11 +7,13 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // A key uses its limit up while the wall clock is wrong, and then the clock is corrected. Simulated
 // time begins at midnight on Saturday, 1 January 2000.
 func TestCorrectedWallClock(t *testing.T) {
+	size.Long(t)
 	const day, hour = bucket.Day, time.Hour
 	for name, c := range map[string]struct {
 		limit              string

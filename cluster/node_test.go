@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/ownership"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/simnet"
 	"github.com/shoal-dev/shoal/transport"
 )
@@ -106,6 +107,7 @@ func TestRefundAndReset(t *testing.T) {
 // not take the charge for one of an earlier window, even if the refund travels faster than the
 // request.
 func TestRefundTravelsFasterThanTheRequest(t *testing.T) {
+	size.Long(t)
 	for _, limits := range []string{"10/hour", "10/hour fixed", "10/hour sliding", "10/hour log"} {
 		rule := bucket.MustRule("api", limits)
 		simulate(t, 3, func(t *testing.T, nodes []*Node) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // The charge of an Adjust is made a moment after the call has begun, and opens its window only
@@ -26,6 +27,7 @@ func TestRefundOfAnAdjustThatOpensAWindow(t *testing.T) {
 
 // A charge of 0 tokens opens no window, so the settlement that raises it does.
 func TestRefundOfARaisedChargeOfZero(t *testing.T) {
+	size.Long(t)
 	rule := bucket.MustRule("api", "1000/hour fixed")
 	simulate(t, 3, func(t *testing.T, nodes []*Node) {
 		for i, n := range nodes { // the owner, and two replicas that ask it

@@ -54,7 +54,7 @@ func saveAndRestore(b *testing.B, keys int) {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(time.Since(began))/1e6, "ms/load")
-	b.ReportMetric(float64(size(b, string(dir)))/1e6, "MB")
+	b.ReportMetric(float64(snapshotBytes(b, string(dir)))/1e6, "MB")
 	if n := node.Metrics().Buckets.Buckets; n != keys {
 		b.Errorf("%d buckets restored, want %d", n, keys)
 	}
@@ -66,8 +66,8 @@ func percentile99(times []int64) float64 {
 	return float64(times[len(times)*99/100])
 }
 
-// size returns the bytes of all snapshots.
-func size(b *testing.B, dir string) (bytes int64) {
+// snapshotBytes returns the bytes of all snapshots.
+func snapshotBytes(b *testing.B, dir string) (bytes int64) {
 	files, err := filepath.Glob(filepath.Join(dir, "shoal-*-*-*"))
 	if err != nil {
 		b.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/ring"
 )
 
@@ -27,6 +28,7 @@ func hasSlots(nodes ...*Node) bool {
 
 // However the callers leave the line, nothing of it remains.
 func TestLineLeavesNothingBehind(t *testing.T) {
+	size.Long(t)
 	for _, want := range []error{nil, context.Canceled, context.DeadlineExceeded, bucket.ErrClosed} {
 		simulate(t, 3, func(t *testing.T, nodes []*Node) {
 			time.Sleep(10 * time.Second)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -265,6 +266,7 @@ func TestOverloadWithLittleTime(t *testing.T) {
 
 // Calls that come faster than a message travels get their turns and slots at the last moment.
 func TestOverloadAtAHighRate(t *testing.T) {
+	size.Long(t)
 	for name, tt := range map[string]struct {
 		slots     *bucket.Rule
 		perSecond float64
@@ -287,6 +289,7 @@ func TestOverloadAtAHighRate(t *testing.T) {
 
 // Cheap and costly calls compete under all three rules. The tokens are used, and not exceeded.
 func TestOverloadWithMixedCosts(t *testing.T) {
+	size.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		var calls, tokens atomic.Int64
 		c := newCallers(s, func(t *testing.T, node *cluster.Node, provider action) action {

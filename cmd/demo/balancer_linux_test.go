@@ -1,10 +1,15 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
+)
 
 // Each client has its own limit, and can't use the address of another client. The test needs
 // several loopback addresses.
 func TestForgedAddresses(t *testing.T) {
+	size.Long(t)
 	t.Parallel()
 	d := newDemo(t)
 	alice := newClient(t, "127.0.0.2")

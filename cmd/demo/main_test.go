@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/leak"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // output has the text that a program has written so far.
@@ -129,6 +130,7 @@ func idleConnection(t *testing.T, address string) net.Conn {
 }
 
 func TestDefaultPortIsTaken(t *testing.T) {
+	size.Long(t)
 	t.Parallel()
 	if taken, err := net.Listen("tcp", "127.0.0.1:8080"); err == nil { // or another program has it
 		defer taken.Close()
@@ -140,6 +142,7 @@ func TestDefaultPortIsTaken(t *testing.T) {
 
 // Two processes form a cluster if one of them has the gossip address of the other.
 func TestRunReplicas(t *testing.T) {
+	size.Long(t)
 	t.Parallel()
 	c := newClient(t, "")
 	const address = `replica \S+: (http://\S+), gossip (\S+)`

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -43,6 +44,7 @@ func (s *server) want(w *httptest.ResponseRecorder, text string) {
 // Every replica lists a block and can end it, and a confirmation counts only the replicas that have
 // the change.
 func TestPagesOfACluster(t *testing.T) {
+	size.Long(t)
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
 		a, b := serverOn(c.T, c.Replicas[0].Node, admin.Options{}), serverOn(c.T, c.Replicas[1].Node, admin.Options{})
 		a.want(a.ask("POST", "/block", form("rule", "api", "key", "2001:db8::7", "until", "1h", "note", "scraper")), "It took effect on 3 replicas.")

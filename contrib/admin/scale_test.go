@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // nameFormats has the two ways to have many rules.
@@ -97,6 +98,7 @@ func allocatedBytes(f func()) uint64 {
 }
 
 func TestCostsGrowWithTheRules(t *testing.T) {
+	size.Long(t)
 	const maxPageSize = 300_000
 	for kind, nameFormat := range nameFormats {
 		small, large := newLargeService(t, nameFormat, 200), newLargeService(t, nameFormat, 2000)

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // These tests send the field "key", which names no input of a key function.
@@ -137,6 +138,7 @@ func drawKey(t *rapid.T, depth int) httpmw.Key {
 // Under any key function, an action on a value reaches only clients that have sent this value. So it
 // never reaches a bucket that all clients share.
 func TestKeyActsOnlyOnItsSenders(t *testing.T) {
+	size.Long(t)
 	var blockedClients int
 	rapid.Check(t, func(rt *rapid.T) {
 		s := serverOn(t, newServer(t).node, admin.Options{})

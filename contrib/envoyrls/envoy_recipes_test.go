@@ -10,6 +10,7 @@ import (
 	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // runEnvoy calls f in simulated time, with an Envoy that has the guide's filters and one of its
@@ -44,6 +45,7 @@ func obey(retryAfter time.Duration) time.Duration { return max(retryAfter, time.
 
 // A client gets the answers that its limit pays for, whether or not it obeys Retry-After.
 func TestGuideChargesLateCosts(t *testing.T) {
+	size.Long(t)
 	g := readGuide(t)
 	clients := map[string]func(time.Duration) time.Duration{
 		"obedient":  obey,

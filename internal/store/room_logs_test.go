@@ -44,6 +44,7 @@ func used(t *testing.T, s *store.Store, rule *limit.Rule, key string, part int) 
 
 // However logs are made to grow, they stay within the memory, and leave room for others.
 func TestFloodsOfLongLogs(t *testing.T) {
+	size.Long(t)
 	const maxBytes, keys = 4 << 20, 1500
 	long, short := newRule(t, 0, longLog), newRule(t, 0, slidingLog(10, minute))
 	penalized := newRule(t, 1, tokenBucket(1, day), longLog)

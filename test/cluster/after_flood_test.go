@@ -53,6 +53,7 @@ func peekFirst(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, re
 // A flood under a small plan leaves a shared bucket in debt. In the next period, a customer with a
 // large plan gets exactly its limit.
 func TestLargerPlanHasItsLimitAfterAFlood(t *testing.T) {
+	sim.Long(t)
 	story := func(s *sim.Cluster, owner, asker *sim.Replica, period string) {
 		free, gold := bucket.MustRule("api@free", "1000/"+period), bucket.MustRule("api@gold", "100000/"+period)
 		invented, customers := neighbors(owner, free, 1)

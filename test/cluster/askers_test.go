@@ -137,6 +137,7 @@ func TestAskerIsCutOffFromOneHolder(t *testing.T) {
 
 // An asker that reaches nobody admits its share of all replicas, although it has never listed them.
 func TestLocalShareOfAnAsker(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		asker := s.Start(8, asksOnly)[0]
 		s.Settle()

@@ -33,6 +33,7 @@ func runWithRemoteOwner(t *testing.T, f func(s *sim.Cluster, asker *sim.Replica)
 }
 
 func TestUsedUpKeysCostFewMessages(t *testing.T) {
+	sim.Long(t)
 	const requests, keys = 9000, 30
 	for name, keyOf := range map[string]func(i int) int{
 		"one key after the other": func(i int) int { return i * keys / requests },

@@ -13,6 +13,7 @@ import (
 
 // Quotas that end with the last replica must not vanish silently, and all others must cause no alarm.
 func TestCloseWarnsAboutDroppedQuotas(t *testing.T) {
+	sim.Long(t)
 	const month, minute = "5/month calendar", "5/minute"
 	oneByOne := func(s *sim.Cluster) {
 		for len(s.Replicas) > 0 {

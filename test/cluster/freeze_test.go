@@ -57,6 +57,7 @@ func (q *busyQuotas) check(s *sim.Cluster, mayLack int64) {
 // Nobody takes the keys of frozen replicas over: neither a member, nor a replica that starts
 // meanwhile.
 func TestFreezesLoseNoCharge(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct{ frozen, seconds, joining int }{
 		"one for 2 s":         {1, 2, 0},
 		"two for 20 s":        {2, 20, 0},

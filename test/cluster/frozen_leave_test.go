@@ -9,6 +9,7 @@ import (
 
 // A leaving replica waits for a frozen member that is to take its partitions, but not for a timeout.
 func TestCloseEndsSoonAfterAThaw(t *testing.T) {
+	sim.Long(t)
 	for _, freeze := range []time.Duration{3 * time.Second, 8 * time.Second} {
 		t.Run(freeze.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {

@@ -209,6 +209,7 @@ func TestInvalidLeaseCalls(t *testing.T) {
 
 // A replica that has missed releases for longer than a few seconds doesn't bring their leases back.
 func TestReleasedLeasesStayFreeAfterACut(t *testing.T) {
+	sim.Long(t)
 	for name, cut := range map[string]func(*sim.Cluster){
 		"replica": func(s *sim.Cluster) { s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:])) },
 		"link":    func(s *sim.Cluster) { s.Net.Cut(s.Replicas[0].Host, s.Replicas[2].Host) },

@@ -248,6 +248,7 @@ func TestSuccessorStartsDuringClose(t *testing.T) {
 // A successor takes the name before the hand-over has ended. From then on the members ignore the
 // leaver, so waiting is useless.
 func TestReplacedLeaverStopsWaiting(t *testing.T) {
+	sim.Long(t)
 	for name, closesFirst := range map[string]bool{"replaced before Close": false, "replaced while the owners save": true} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {

@@ -13,6 +13,7 @@ import (
 // A fault makes evenly paced requests arrive in bunches. A token bucket with the burst of a second
 // has room for those.
 func TestFaultsCostNoPenalty(t *testing.T) {
+	sim.Long(t)
 	for name, fault := range map[string]func(*sim.Cluster, *sim.Replica){
 		"slow":       func(_ *sim.Cluster, owner *sim.Replica) { owner.Host.SetDelay(200 * time.Millisecond) },
 		"kill":       (*sim.Cluster).Kill,

@@ -75,6 +75,7 @@ func (s *penaltySite) flood(path string, rule *bucket.Rule) (customers []string)
 // The denials of a flood use up the penalty's shared buckets. That penalizes nobody, but an abuser
 // with a bucket of its own is still penalized.
 func TestFloodedSharedPenalty(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(c *sim.Cluster) {
 		s := startPenaltySite(c)
 		s.want(200, 1, "/scarce", "abuser")
@@ -103,6 +104,7 @@ func TestFloodedSharedPenalty(t *testing.T) {
 // A flood uses up the shared buckets of a limit. Only the denials by a key's own bucket count toward
 // the penalty.
 func TestSharedBucketEarnsNoSharedPenalty(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(c *sim.Cluster) {
 		s := startPenaltySite(c)
 		s.want(200, 1, "/api", "abuser")

@@ -209,6 +209,7 @@ func TestWrongSecretWithSlowDiscovery(t *testing.T) {
 }
 
 func TestSilentNameHoldsUpNoOtherSeed(t *testing.T) {
+	sim.Long(t)
 	for name, tt := range map[string]struct {
 		options []sim.Option
 		limit   time.Duration
@@ -244,6 +245,7 @@ func TestDiscoverHangsOnce(t *testing.T) {
 // DNS fails at first, and then takes 5 s. The slow lookup may start at any time before the new
 // replica would count alone.
 func TestSlowLookupAfterFailedOnes(t *testing.T) {
+	sim.Long(t)
 	const service = servicePrefix + hostName
 	for name, tt := range map[string]struct {
 		source  sim.Option
@@ -312,6 +314,7 @@ func wantJoinWithoutReset(s *sim.Cluster, limit time.Duration, options ...sim.Op
 // Discover finds nothing at first, then hangs once, and then works. The new replica replaces one that
 // can't find it.
 func TestDiscoverHangsAfterFindingNothing(t *testing.T) {
+	sim.Long(t)
 	quota := bucket.MustRule("api", "10/month calendar")
 	for name, tt := range map[string]struct {
 		emptyCalls int32

@@ -15,6 +15,7 @@ import (
 
 // Whatever the storage loses, a replica saves it again after its next change, or in Close.
 func TestLostBlobsAreSavedAgain(t *testing.T) {
+	sim.Long(t)
 	losses := map[string]string{"all": ".", "secret": "secret", "overrides": "-999-", "whole": `-000-\d+$`, "changes": `-000-\d+-`}
 	ends := map[string]func(*sim.Cluster, *sim.Replica){
 		"Close": func(s *sim.Cluster, r *sim.Replica) { s.Leave(r) },

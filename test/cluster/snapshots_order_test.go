@@ -172,6 +172,7 @@ func TestLaterSnapshotKeepsCharges(t *testing.T) {
 // The replica that restores a snapshot isn't the owner of its keys, and only the owner's saves
 // fail.
 func TestSnapshotStaysUntilTheOwnerHasSaved(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		old, full, keys := newDisk(), &mount{disk: newDisk()}, keysOf(20)
 		s.Start(1, saved(old))
@@ -245,6 +246,7 @@ func TestLossIsCountedWithoutStorage(t *testing.T) {
 
 // A replica that doesn't know the members yet takes all snapshots for those of former processes.
 func TestShortVisitKeepsTheSnapshotsOfMembers(t *testing.T) {
+	sim.Long(t)
 	for _, visit := range []time.Duration{0, 20 * time.Millisecond, 200 * time.Millisecond} {
 		t.Run(visit.String(), func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {

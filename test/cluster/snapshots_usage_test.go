@@ -35,6 +35,7 @@ func savedUsage(s *sim.Cluster, keys []string) *disk {
 
 // A worker has no storage, so only the owner can tell it that the usage is unknown.
 func TestUsageFailsUntilTheStorageIsRead(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		keys := keysOf(10)
 		storage := &mount{disk: savedUsage(s, keys)}

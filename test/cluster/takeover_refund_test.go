@@ -57,6 +57,7 @@ func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 
 // After a second crash, the owner has a degraded charge, but not the ID. The receipt is enough.
 func TestRefundAfterTwoTakeovers(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule, asker := bucket.MustRule("quota", "100/year fixed"), s.Start(1, asksOnly)[0]
 		s.Settle()

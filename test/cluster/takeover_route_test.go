@@ -15,6 +15,7 @@ import (
 // Gossip gives an owner up while a request waits for it. In the new view, the replica with the copy
 // is the owner and no standby any more, and the next standby may have crashed too.
 func TestRequestFollowsANewView(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 6, func(s *sim.Cluster) {
 		rule := bucket.MustRule("used up", "1/day")
 		asker, owner, second := s.Replicas[0], s.Replicas[1], s.Replicas[2]

@@ -186,6 +186,7 @@ func callQueued(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key stri
 // of the rate, and would cost 10 % if the others didn't keep asking. The log admits its calls in
 // bursts of 100 at random delays, so it takes a minute to tell these two apart.
 func TestLineReachesTheRateDespiteADistantReplica(t *testing.T) {
+	sim.Long(t)
 	withLine(t, "100/second log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 		s.Replicas[2].Host.SetDelay(60 * time.Millisecond)
 		var groups []*workers

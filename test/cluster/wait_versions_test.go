@@ -68,6 +68,7 @@ func TestOverrideWithTheBurstOfQueuedCalls(t *testing.T) {
 
 // An override gives both versions the new limit, so both get turns. Another customer keeps its limit.
 func TestOverrideBeforeChangingALimit(t *testing.T) {
+	sim.Long(t)
 	const oldRate, otherRate = 20, 5
 	for name, tt := range map[string]struct {
 		oldRule, newRule, otherRule string

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -59,6 +60,7 @@ func (s *batchServer) afterwards(ctx context.Context) {
 // However a handler sends the subrequests of a batch through its own limit, each of them is
 // charged. The batch is charged too, unless it is exempt, as the log advises.
 func TestSubrequestsOfABatchAreCharged(t *testing.T) {
+	size.Long(t)
 	const advice = "as for a batch, exempt that handler with SkipIf"
 	for order, sendSubrequests := range map[string]func(*batchServer, context.Context){
 		"in turn":     (*batchServer).inTurn,

@@ -23,6 +23,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -140,6 +141,7 @@ func (c retryingClient) callInParallel(workers int, calls int64, timeout time.Du
 // Parallel calls exceed a limit whose next token is near. The client's backoff gets all of them through,
 // and earns no penalty.
 func TestParallelCallsPassWithRetries(t *testing.T) {
+	size.Long(t)
 	for name, tt := range map[string]struct {
 		limits  string
 		workers int

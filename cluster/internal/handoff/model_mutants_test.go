@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // mutant is the protocol without one rule.
@@ -145,6 +146,7 @@ func mutants() []mutant {
 
 // TestMutants makes sure that the search finds a fault without any of the rules.
 func TestMutants(t *testing.T) {
+	size.Long(t)
 	for _, m := range mutants() {
 		t.Run("without "+m.rule, func(t *testing.T) {
 			t.Parallel()

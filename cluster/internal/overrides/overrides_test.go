@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shoal-dev/shoal/internal/pb"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // replicaTable is a Table with a clock of its own.
@@ -81,6 +82,7 @@ func TestNoOverrideComesBack(t *testing.T) {
 }
 
 func TestTableOfOverridesIsBounded(t *testing.T) {
+	size.Long(t)
 	a, b := newTable(), newTable()
 	for i := range MaxPerScope {
 		_, errA := a.add(fmt.Sprint("a", i), time.Duration(2+i)*time.Minute)

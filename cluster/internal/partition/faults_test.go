@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 var mostFaults = flag.Int("partition.faults", 1, "the number of calls that may fail in one run of a script")
@@ -17,6 +19,7 @@ var mostFaults = flag.Int("partition.faults", 1, "the number of calls that may f
 // are lost, late or without an answer. It runs all of a Table, through the methods that package
 // ownership calls.
 func TestScriptsUnderFaults(t *testing.T) {
+	size.Long(t)
 	for file, lines := range scripts(t) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/internal/clock"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // disk is a Storage in memory. Each call returns err.
@@ -479,6 +480,7 @@ func TestReload(t *testing.T) {
 
 // The snapshots of other processes may be the last copies, until their buckets are saved again.
 func TestRestoredSnapshotsStayUntilSavedAgain(t *testing.T) {
+	size.Long(t)
 	for name, happen := range map[string]func(*process, *disk){
 		"saves fail": func(p *process, _ *disk) {
 			p.set(2, "a")

@@ -184,6 +184,7 @@ func TestManyNodes(t *testing.T) {
 
 // TestTrafficAtRest logs what a node costs without requests.
 func TestTrafficAtRest(t *testing.T) {
+	size.Long(t)
 	for _, n := range []int{3, 10, 30} {
 		if n >= *maxNodes && n > 3 { // TestManyNodes logs the largest cluster
 			continue

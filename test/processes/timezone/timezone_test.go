@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
@@ -50,6 +51,7 @@ func databaseWith(t *testing.T, zone string) string {
 
 // One key has a time zone that its standby lacks, and the owner is killed. No other key is lost.
 func TestStandbyLacksATimeZone(t *testing.T) {
+	size.Long(t)
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
