@@ -35,7 +35,7 @@ func FuzzObject(f *testing.F) {
 			}
 		}
 		if !isObject || len(got) != len(o) || !maps.EqualFunc(got, want, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
-			t.Errorf("parseObject(%q) = %s, want %s", text, o, want)
+			t.Errorf("parseObject(%q) = %d fields %s, want %s", text, len(o), got, want)
 		}
 	})
 }
