@@ -101,11 +101,12 @@ type front struct {
 }
 
 func newFront(t *testing.T, handler http.Handler) *front {
-	// Other tests use only 127.0.0.1, and this listener keeps other fronts off the port.
+	// This listener keeps other fronts off the port. No other test may use the front's IP address, not even
+	// to connect from, because its closed connections keep their ports for a minute.
 	reservation, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	t.Cleanup(func() { reservation.Close() })
-	return &front{t: t, address: strings.Replace(reservation.Addr().String(), "127.0.0.1", "127.0.0.2", 1), handler: handler}
+	return &front{t: t, address: strings.Replace(reservation.Addr().String(), "127.0.0.1", "127.200.0.1", 1), handler: handler}
 }
 
 func (f *front) url() string { return "http://" + f.address }

@@ -5,6 +5,7 @@ package sidecar
 import (
 	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -208,7 +209,7 @@ func (j *job) want(kinds ...string) outcome {
 			return o
 		}
 	}
-	j.client.t.Fatalf("%s(%.200v) = %s %q, want %s", j.order.Op, j.order.Args, o.Kind, o.Message, strings.Join(kinds, " or "))
+	j.client.t.Fatalf("%s(%.200s) = %s %q, want %s", j.order.Op, fmt.Sprint(j.order.Args), o.Kind, o.Message, strings.Join(kinds, " or "))
 	return o
 }
 
@@ -230,7 +231,7 @@ func (j *job) holding() *job {
 func (j *job) refused(word string) {
 	j.client.t.Helper()
 	if o := j.want("ShoalError", "TypeError", "ValueError", "RangeError"); !strings.Contains(o.Message, word) {
-		j.client.t.Errorf("%s(%.200v) has failed with %q, want %q in the message", j.order.Op, j.order.Args, o.Message, word)
+		j.client.t.Errorf("%s(%.200s) has failed with %q, want %q in the message", j.order.Op, fmt.Sprint(j.order.Args), o.Message, word)
 	}
 }
 
@@ -238,7 +239,7 @@ func (j *job) refused(word string) {
 func (j *job) tookAtLeast(want time.Duration) {
 	j.client.t.Helper()
 	if got := time.Since(j.began); got < want-timerTolerance {
-		j.client.t.Errorf("%s(%v) took %v, want at least %v", j.order.Op, j.order.Args, got, want)
+		j.client.t.Errorf("%s(%v) took %v, want at least %v", j.order.Op, fmt.Sprint(j.order.Args), got, want)
 	}
 }
 
