@@ -3,7 +3,7 @@
 //
 //	bash .ci/install python /tmp/python
 //	export PATH=/tmp/python/bin:$PATH GOWORK=off
-//	go run -C test/bench ./clients                      # all rows, about 8 minutes
+//	go run -C test/bench ./clients                      # all rows, about 7 minutes
 //	go run -C test/bench ./clients -only 'Node.*take' -sidecars 1
 //	go run -C test/bench ./clients -keys 100000 -key-size 60 -rule '900000/minute sliding; 9000000/day calendar'
 //
