@@ -92,7 +92,7 @@ func TestSlowSideInventsNoCharge(t *testing.T) {
 		"the standby is an owner": {holders: 2, slow: 1, zones: 1, happen: briefly},
 		"the standby relays":      {holders: 4, slow: 1, zones: 2, happen: briefly},
 		"the askers report to the other side": {holders: 3, slow: 2, zones: 1, happen: func(f slowSplit) {
-			f.delay(1500*time.Millisecond, 2800*time.Millisecond) // too short for a report to arrive
+			f.delay(400*time.Millisecond, 1500*time.Millisecond) // ends before the askers have reported
 			f.Net.Partition(sim.Hosts(f.slow), sim.Hosts(f.askers))
 			time.Sleep(8 * time.Second)
 		}},
