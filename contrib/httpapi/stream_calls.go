@@ -86,11 +86,17 @@ func (s *stream) nextLine() (line []byte, err error) {
 func (s *stream) answer(number int64, line []byte) (isSlow bool) {
 	defer s.unanswered.Done()
 	ctx := &callContext{Context: s.ctx, stream: s, weight: int64(1 + len(line)/slowCallSize)}
+	defer func() { isSlow = s.endCall(ctx) }() // also after a panic, or a slow call would count forever
 	r, err := s.call(ctx, line)
 	if err != nil {
 		r = problemReply(err)
 	}
 	s.replies.addReply(number, &r)
+	return
+}
+
+// endCall reports whether a call has given up the turn to read. If so, it sends the call's reply.
+func (s *stream) endCall(ctx *callContext) (isSlow bool) {
 	if ctx.turnSettled.CompareAndSwap(false, true) {
 		return false
 	}

@@ -382,6 +382,28 @@ func TestPanicEndsOnlyItsStream(t *testing.T) {
 	})
 }
 
+func TestPanicsLeaveRoomForSlowCalls(t *testing.T) {
+	simulate(t, func(s *server) {
+		pace := bucket.MustRule("pace", "1/second")
+		handler, _ := httpapi.New(s.node, httpapi.Options{NoToken: true, Log: slog.New(slog.DiscardHandler), Rule: func(name string) (*bucket.Rule, bool) {
+			if name != "pace" {
+				panic("a bug")
+			}
+			return pace, true
+		}})
+		for range 4096 { // as many as there are slow calls
+			stream := openStream(s.T, handler)
+			stream.send(`/peek {"rule": "other", "key": "a"}` + "\n")
+			_, _ = io.Copy(io.Discard, stream.in)
+		}
+		stream := openStream(s.T, handler)
+		stream.send(strings.Repeat(`/wait {"rule": "pace", "key": "a", "wait": 9}`+"\n", 5))
+		if got := stream.drain(); !reflect.DeepEqual(got, map[int]int{200: 5}) {
+			t.Errorf("statuses = %v, want 200 for the five waiting calls", got)
+		}
+	})
+}
+
 // A Go service shuts its server down, closes its node, and exits. This uses real sockets and the real clock.
 func TestGracefulStopAnswersEveryChargedCall(t *testing.T) {
 	rule := bucket.MustRule("api", "1000000000/day")
