@@ -36,6 +36,14 @@ func (h *limitHeaders) adviseRetry(d *bucket.Decision) {
 	}
 }
 
+// withRetryAdvice gives a RetryAfter to a denial that has none, as for a slot or after a wait in vain.
+func withRetryAdvice(d bucket.Decision) bucket.Decision {
+	if !d.Allowed && d.RetryAfter == 0 {
+		d.RetryAfter = unknownRetryDelay
+	}
+	return d
+}
+
 // all yields the name and the value of each header that applies.
 func (h *limitHeaders) all(yield func(name, value string) bool) {
 	if len(h.lists.Policies) > 0 && !yield("ratelimit-policy", h.lists.Policies.String()) {

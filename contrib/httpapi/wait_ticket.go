@@ -81,7 +81,6 @@ func (a *api) replyForTicket(turn cluster.Turn) reply {
 	case turn.IsBooked:
 		return reply{status: http.StatusAccepted, answer: answer}
 	}
-	r := reply{status: http.StatusTooManyRequests, answer: answer}
-	r.headers.adviseRetry(new(forHeaders(turn.Decision)))
-	return r
+	headers := limitHeaders{retryAfter: withRetryAdvice(turn.Decision).RetryAfter}
+	return reply{status: http.StatusTooManyRequests, headers: headers, answer: answer}
 }
