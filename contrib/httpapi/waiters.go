@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"context"
-	"net/http"
 	"sync"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -16,7 +14,7 @@ const defaultMaxWaiters = 2048
 // quiet ones.
 const freePlacesPerWaiter = 4
 
-// waiters bounds the calls that wait, each of which keeps a connection. It is safe for concurrent use.
+// waiters bounds the calls that wait, each of which may keep a connection. It is safe for concurrent use.
 type waiters struct {
 	mu    sync.Mutex
 	free  int
@@ -46,31 +44,4 @@ func (ws *waiters) leave(k waiterKey) {
 	if ws.byKey[k] == 0 {
 		delete(ws.byKey, k)
 	}
-}
-
-// servers tells waiting calls that their http.Server shuts down. Server.Shutdown cancels no request,
-// so waiters would hold up each deploy, and then lose their connections. The zero value is ready for
-// use, and safe for concurrent use.
-type servers struct {
-	mu       sync.Mutex
-	contexts map[*http.Server]context.Context
-}
-
-// untilShutdown returns a context that ends when the server of r begins to shut down.
-func (s *servers) untilShutdown(r *http.Request) context.Context {
-	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
-	if !ok {
-		return context.Background()
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.contexts == nil {
-		s.contexts = map[*http.Server]context.Context{}
-	}
-	if s.contexts[server] == nil {
-		ctx, cancel := context.WithCancel(context.Background())
-		server.RegisterOnShutdown(cancel)
-		s.contexts[server] = ctx
-	}
-	return s.contexts[server]
 }
