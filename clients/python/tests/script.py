@@ -30,7 +30,7 @@ class Script(Threads):
     def later(self, seconds: float, callback: Callable[[], None]) -> None:
         """Never renew."""
 
-    def spawn(self, steps: Steps[None]) -> None:
+    def spawn(self, steps: Steps[object]) -> None:
         run(steps)
 
     def start(self, path: str, body: str, timeout: float) -> "_Call":

@@ -13,7 +13,7 @@ _SHUTDOWN_POLL_INTERVAL = 0.005
 class Loop:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._unfinished: set[Steps[None]] = set()
+        self._unfinished: set[Steps[object]] = set()
 
     def now(self) -> float:
         return self._loop.time()
@@ -27,10 +27,10 @@ class Loop:
     def later(self, seconds: float, callback: Callable[[], None]) -> None:
         self._loop.call_later(seconds, callback)
 
-    def spawn(self, steps: Steps[None]) -> None:
+    def spawn(self, steps: Steps[object]) -> None:
         self.finish(steps)
 
-    def finish(self, steps: Steps[None]) -> Awaitable[object]:
+    def finish(self, steps: Steps[object]) -> Awaitable[object]:
         """Run steps without a task, because asyncio.run cancels all tasks when it ends."""
         finished = self._loop.create_future()
         if self._loop.is_closed():  # the garbage collector is closing a task that was left behind
@@ -59,7 +59,7 @@ class Loop:
         self._hook = hook()  # the loop keeps only a weak reference
         self.finish(self._hook.asend(None))
 
-    def _advance(self, steps: Steps[None], finished: asyncio.Future[None]) -> None:
+    def _advance(self, steps: Steps[object], finished: asyncio.Future[None]) -> None:
         try:
             awaited: asyncio.Future[None] = steps.send(None)
         except BaseException as end:

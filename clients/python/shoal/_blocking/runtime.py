@@ -26,14 +26,14 @@ class Threads:
         timer.daemon = True
         timer.start()
 
-    def spawn(self, steps: Steps[None]) -> None:
+    def spawn(self, steps: Steps[object]) -> None:
         def work() -> None:
             with suppress(Inherited):
                 run(steps)
 
         threading.Thread(target=work, name="shoal", daemon=True).start()
 
-    def finish(self, steps: Steps[None]) -> Awaitable[None]:
+    def finish(self, steps: Steps[object]) -> Awaitable[None]:
         run(steps)
         return _Finished()
 

@@ -99,11 +99,7 @@ async def release(sidecar: Sidecar, slot: Fields, ttl: float) -> None:
         is_done = await _try_to_release(sidecar, slot, min(ttl, sidecar.timeout, _RELEASE_PERIOD))
     finally:  # also after a job's timeout
         if not is_done:
-            sidecar.runtime.spawn(_release_late(sidecar, slot, ttl))
-
-
-async def _release_late(sidecar: Sidecar, slot: Fields, ttl: float) -> None:
-    await _try_to_release(sidecar, slot, ttl)
+            sidecar.runtime.spawn(_try_to_release(sidecar, slot, ttl))
 
 
 async def _try_to_release(sidecar: Sidecar, slot: Fields, period: float) -> bool:

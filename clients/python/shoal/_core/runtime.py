@@ -40,10 +40,10 @@ class Runtime(Protocol):
 
     def later(self, seconds: float, callback: Callable[[], None]) -> None: ...
 
-    def spawn(self, steps: Steps[None]) -> None:
+    def spawn(self, steps: Steps[object]) -> None:
         """Run steps in the background."""
 
-    def finish(self, steps: Steps[None]) -> Awaitable[object]:
+    def finish(self, steps: Steps[object]) -> Awaitable[object]:
         """Run steps to their end, even if the caller is cancelled or ignores the result."""
 
 
