@@ -1,4 +1,4 @@
-"""The middleware at its interfaces. TestPythonManual runs it in real frameworks."""
+"""The middleware at its interfaces. TestPythonManualInFrameworks runs it in real frameworks."""
 
 import asyncio
 import socket
@@ -39,6 +39,9 @@ class ASGI(unittest.IsolatedAsyncioTestCase):
     def serve(self, app: Any = None, **options: Any) -> asyncio.Task[None]:
         middleware = asgi.Middleware(app or self.app, self.shoal, **options)
         return asyncio.create_task(middleware({"type": "http"}, self.incoming.get, self.send))
+
+    def test_the_wrong_client_is_an_error(self) -> None:
+        self.assertRaisesRegex(TypeError, "needs an AsyncShoal", asgi.Middleware, self.app, Shoal())
 
     async def test_caller_hangs_up_while_it_waits(self) -> None:
         async with self.shoal.slot(**self.slot):
@@ -138,6 +141,9 @@ class WSGI(unittest.TestCase):
     def serve(self, app: Any = None, **options: Any) -> Any:
         start_response: Any = lambda status, headers: self.statuses.append(status[:3])  # noqa: E731
         return wsgi.Middleware(app or self.app, self.shoal, **options)({}, start_response)
+
+    def test_the_wrong_client_is_an_error(self) -> None:
+        self.assertRaisesRegex(TypeError, "needs a Shoal", wsgi.Middleware, self.app, AsyncShoal())
 
     def test_response_that_is_closed_unread(self) -> None:
         body = self.serve(slot=lambda _: self.slot)
