@@ -19,7 +19,7 @@ export async function until(isReached) {
   }
 }
 
-/** Returns a promise with its function resolve. */
+/** Returns a promise that its method open resolves. */
 export function gate() {
   let open;
   const opened = new Promise((resolve) => {

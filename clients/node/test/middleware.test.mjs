@@ -1,4 +1,4 @@
-// The middleware in node:http. TestNodePackage runs it in Express and Fastify.
+// The middleware in node:http. TestNodeManual runs it in Express and Fastify.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
