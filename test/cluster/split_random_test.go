@@ -15,8 +15,8 @@ import (
 )
 
 // Replicas crash and join during splits, while keys are charged, refunded, settled and reset on
-// both sides. No merge raises a key above both its true usage and its count on either side. No
-// request is in flight during a fault.
+// both sides. No merge raises a key above its true usage, its count on either side, and its count in
+// the last snapshot of a crashed replica. No request is in flight during a fault.
 func TestRandomSplitsInventNothing(t *testing.T) {
 	sim.Long(t)
 	seeds := []uint64{0, 19} // in the latter, a crash follows a reset and the merge of a snapshot
@@ -37,10 +37,11 @@ func TestRandomSplitsInventNothing(t *testing.T) {
 
 type randomSplit struct {
 	*sim.Cluster
-	random    *rand.Rand
-	options   []sim.Option
-	sides     [][]*sim.Replica
-	customers []*splitCustomer
+	random       *rand.Rand
+	hasSnapshots bool
+	options      []sim.Option
+	sides        [][]*sim.Replica
+	customers    []*splitCustomer
 }
 
 // splitCustomer is a key with its true usage.
@@ -48,6 +49,7 @@ type splitCustomer struct {
 	loadRequest
 	habit string // "take", "refund", "settle" or "reset"
 	used  int64
+	saved int64 // the highest count that a replica's crash in this split has left in a snapshot
 	open  []openCharge
 }
 
@@ -60,8 +62,8 @@ type openCharge struct {
 const splitCost = 10
 
 func newRandomSplit(s *sim.Cluster, seed uint64) *randomSplit {
-	r := &randomSplit{Cluster: s, random: rand.New(rand.NewPCG(seed, 0))}
-	if hasSnapshots := seed%2 == 1; hasSnapshots {
+	r := &randomSplit{Cluster: s, random: rand.New(rand.NewPCG(seed, 0)), hasSnapshots: seed%2 == 1}
+	if r.hasSnapshots {
 		r.options = []sim.Option{saved(newDisk())}
 	}
 	s.Start(4, r.options...)
@@ -90,7 +92,7 @@ func (r *randomSplit) play() {
 	r.serve()
 	most := make([]int64, len(r.customers))
 	for i, c := range r.customers {
-		most[i] = max(c.used, r.countAt(r.sides[0][0], c), r.countAt(r.sides[1][0], c))
+		most[i] = max(c.used, c.saved, r.countAt(r.sides[0][0], c), r.countAt(r.sides[1][0], c))
 	}
 	reunite(r.Cluster)
 	for i, c := range r.customers {
@@ -98,7 +100,7 @@ func (r *randomSplit) play() {
 		if got > most[i] {
 			r.Errorf("%s, %s: the count is %d, want at most %d; the true usage is %d", c.rule.Name(), c.key, got, most[i], c.used)
 		}
-		c.used, c.open = got, nil // the next split starts from this count
+		c.used, c.saved, c.open = got, 0, nil // the next split starts from this count
 	}
 }
 
@@ -136,11 +138,24 @@ func (r *randomSplit) call(asker *sim.Replica, c *splitCustomer) {
 	}
 }
 
+// recordSaved records the counts of a replica that is about to crash, if it has snapshots. The other
+// side may load its last one at any time, even just before the sides meet. The larger count then wins,
+// which undoes the refunds that this side has made since the crash.
+func (r *randomSplit) recordSaved(crashing *sim.Replica) {
+	if !r.hasSnapshots {
+		return
+	}
+	for _, c := range r.customers {
+		c.saved = max(c.saved, r.countAt(crashing, c))
+	}
+}
+
 // changeSide lets a replica of one side crash or join, or lets a minute pass.
 func (r *randomSplit) changeSide(i int) {
 	side := r.sides[i]
 	switch n := r.random.IntN(4); {
 	case n == 0 && len(side) > 1:
+		r.recordSaved(side[0])
 		r.Kill(side[0])
 		side = side[1:]
 	case n == 1:
