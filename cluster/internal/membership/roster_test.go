@@ -54,8 +54,8 @@ func TestChangedViews(t *testing.T) {
 		{"a member less", mustRoster(t, incarnation("a", 1, 1)), false, false},
 		{"a leaving member", mustRoster(t, incarnation("a", 1, 1), leaving), false, true},
 	} {
-		if roster.hasMembers(tt.other.Members) != tt.same || (roster.Hash == tt.other.Hash) != tt.hash {
-			t.Errorf("%s: hasMembers() = %v, hashes %x and %x; want %v, equal hashes %v", tt.name, roster.hasMembers(tt.other.Members), roster.Hash, tt.other.Hash, tt.same, tt.hash)
+		if roster.hasMembers(tt.other.Members) != tt.same || (roster.holdersHash == tt.other.holdersHash) != tt.hash {
+			t.Errorf("%s: hasMembers() = %v, hashes %x and %x; want %v, equal hashes %v", tt.name, roster.hasMembers(tt.other.Members), roster.holdersHash, tt.other.holdersHash, tt.same, tt.hash)
 		}
 	}
 }
