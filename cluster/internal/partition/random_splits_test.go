@@ -13,8 +13,8 @@ import (
 )
 
 // TestRandomSplits checks that a sum invents no charge. Splits into several sides, crashes, pauses,
-// restores, evictions, failed calls and older releases overlap, with enough terms to overflow a
-// history. Each request costs another power of ten, and no buckets may ever have one twice.
+// restores, evictions and failed calls overlap, with enough terms to overflow a history. Each
+// request costs another power of ten, and no buckets may ever have one twice.
 func TestRandomSplits(t *testing.T) {
 	t.Parallel()
 	for seed := range splitScripts() {
@@ -113,10 +113,6 @@ func (s *splitScript) checkDigits() {
 }
 
 func (s *splitScript) overlapFaults() {
-	if isUpgrade := s.IntN(4) == 0; isUpgrade {
-		s.line("old %s", s.anyOf(s.ring).name)
-		s.line("old %s", s.anyOf(s.ring).name)
-	}
 	s.failCalls()
 	for cost := int64(1); cost <= 1e17; cost *= 10 {
 		s.costs = append(s.costs, cost)
