@@ -34,9 +34,9 @@ func TestLineLeavesNothingBehind(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			synctest.Wait()
 			goroutines := runtime.NumGoroutine()
-			rule, asker := bucket.MustRule("provider", "10/second log"), nodes[2]
+			rule, requester := bucket.MustRule("provider", "10/second log"), nodes[2]
 			key := "a"
-			for asker.Locate(rule, key).Assigned == asker.Status().Name {
+			for requester.Locate(rule, key).Assigned == requester.Status().Name {
 				key += "a"
 			}
 			timeout := time.Minute
@@ -48,7 +48,7 @@ func TestLineLeavesNothingBehind(t *testing.T) {
 			errs := make([]error, 100)
 			var waiting sync.WaitGroup
 			for i := range errs {
-				waiting.Go(func() { _, errs[i] = asker.Wait(ctx, rule, key, 1) })
+				waiting.Go(func() { _, errs[i] = requester.Wait(ctx, rule, key, 1) })
 			}
 			time.Sleep(1500 * time.Millisecond)
 			if !hasSlots(nodes[:2]...) {
@@ -58,7 +58,7 @@ func TestLineLeavesNothingBehind(t *testing.T) {
 			case context.Canceled:
 				cancel()
 			case bucket.ErrClosed:
-				_ = asker.Close()
+				_ = requester.Close()
 				nodes = nodes[:2]
 			}
 			waiting.Wait()

@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-func id(counter int) ID { return ID{Asker: 1, First: 2, Counter: uint64(counter)} }
+func id(counter int) ID { return ID{Requester: 1, First: 2, Counter: uint64(counter)} }
 
 // remember keeps n answers. Request i costs i tokens and belongs to partition i%2.
 func remember(a *AnswerCache, from, n int, now clock.Instant) {
@@ -29,7 +29,7 @@ func TestLastAnswersAreKnown(t *testing.T) {
 			t.Fatalf("Find(request %d) = %d, %t; want known %t, with %d tokens if so", i, tokens, known, isLast, i)
 		}
 	}
-	for _, other := range []ID{{}, {Asker: 2, First: 1, Counter: first + n - 1}, {Asker: 1, First: 3, Counter: first + n - 1}} {
+	for _, other := range []ID{{}, {Requester: 2, First: 1, Counter: first + n - 1}, {Requester: 1, First: 3, Counter: first + n - 1}} {
 		if _, known := a.Find(other); known {
 			t.Errorf("Find(%+v) found an answer, want none", other)
 		}
@@ -82,9 +82,9 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 
 func TestTransferOfAnswersIsBounded(t *testing.T) {
 	var a AnswerCache
-	for asker := range uint64(10) {
+	for requester := range uint64(10) {
 		for i := range uint64(answersPerPair) {
-			a.Remember(ID{asker, 2, i + 1}, 7, 1, &store.Verdict{}, 0)
+			a.Remember(ID{requester, 2, i + 1}, 7, 1, &store.Verdict{}, 0)
 		}
 	}
 	prefix := []byte("prefix")
@@ -95,18 +95,18 @@ func TestTransferOfAnswersIsBounded(t *testing.T) {
 
 func TestUnusedPairsAreDropped(t *testing.T) {
 	var a AnswerCache
-	ask := func(asker int, now clock.Instant) {
-		a.Remember(ID{uint64(asker), 2, 1}, 0, 1, &store.Verdict{}, now)
+	ask := func(requester int, now clock.Instant) {
+		a.Remember(ID{uint64(requester), 2, 1}, 0, 1, &store.Verdict{}, now)
 	}
-	known := func(asker int) bool {
-		_, known := a.Find(ID{uint64(asker), 2, 1})
+	known := func(requester int) bool {
+		_, known := a.Find(ID{uint64(requester), 2, 1})
 		return known
 	}
 	ask(1, 0)
 	ask(2, clock.Instant(MaxReportDelay-evictionInterval))
 	ask(3, clock.Instant(MaxReportDelay+1))
 	if known(1) || !known(2) || !known(3) {
-		t.Errorf("askers 1, 2, 3 known = %v, %v, %v; want false, true, true", known(1), known(2), known(3))
+		t.Errorf("requesters 1, 2, 3 known = %v, %v, %v; want false, true, true", known(1), known(2), known(3))
 	}
 	for i := range 2 * maxPairs {
 		ask(10+i, clock.Instant(MaxReportDelay).Add(time.Duration(2+i)))
@@ -116,12 +116,12 @@ func TestUnusedPairsAreDropped(t *testing.T) {
 	}
 }
 
-// A thousand busy askers keep all their answers, and more of them take no more memory.
-func TestAnswersOfManyBusyAskersAreBounded(t *testing.T) {
+// A thousand busy requesters keep all their answers, and more of them take no more memory.
+func TestAnswersOfManyBusyRequestersAreBounded(t *testing.T) {
 	var a AnswerCache
-	for asker := range uint64(1500) {
+	for requester := range uint64(1500) {
 		for counter := uint64(1); counter < answersPerPair; counter += pageSize {
-			a.Remember(ID{asker, 2, counter}, 0, 1, &store.Verdict{}, clock.Instant(asker))
+			a.Remember(ID{requester, 2, counter}, 0, 1, &store.Verdict{}, clock.Instant(requester))
 		}
 	}
 	pages := 0
@@ -129,11 +129,11 @@ func TestAnswersOfManyBusyAskersAreBounded(t *testing.T) {
 		pages += len(slices.DeleteFunc(slices.Clone(pa.pages), func(page *[pageSize]cachedAnswer) bool { return page == nil }))
 	}
 	if _, known := a.Find(ID{500, 2, 1}); !known || pages > maxPages+1 {
-		t.Errorf("the cache has %d pages, and knows the 1000th latest asker: %t; want at most %d, true", pages, known, maxPages+1)
+		t.Errorf("the cache has %d pages, and knows the 1000th latest requester: %t; want at most %d, true", pages, known, maxPages+1)
 	}
 }
 
-// However often a partition moves, the answers to a departed asker end a minute after its last
+// However often a partition moves, the answers to a departed requester end a minute after its last
 // request.
 func TestTransfersDontKeepPairsAlive(t *testing.T) {
 	var owner, next AnswerCache
@@ -142,7 +142,7 @@ func TestTransfersDontKeepPairsAlive(t *testing.T) {
 	if err := next.Merge(1, owner.Append(nil, 1, moved), moved); err != nil {
 		t.Fatal(err)
 	}
-	next.Remember(ID{Asker: 7, First: 2, Counter: 1}, 0, 1, &store.Verdict{}, moved.Add(2*time.Second))
+	next.Remember(ID{Requester: 7, First: 2, Counter: 1}, 0, 1, &store.Verdict{}, moved.Add(2*time.Second))
 	if _, known := next.Find(id(1)); known {
 		t.Error("the answer is still kept")
 	}
@@ -159,7 +159,7 @@ func TestCancelDatesTheChargeLikeTheStore(t *testing.T) {
 			t.Errorf("Cancel() = %+v, want the age %v", charge, time.Second-late)
 		}
 	}
-	t.Run("decided by the asker", func(t *testing.T) {
+	t.Run("decided by the requester", func(t *testing.T) {
 		var a AnswerCache
 		v := overtaken
 		a.Once(id(1), &store.Request{}, 0, &v, func() bool { return true })

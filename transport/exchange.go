@@ -12,9 +12,9 @@ import (
 // ID identifies a request, however often and by whatever route the request is sent. A request that
 // was never sent has the zero ID.
 type ID struct {
-	Asker   uint64 // the requester: the incarnation whose caller waits
-	First   uint64 // the incarnation that was asked first
-	Counter uint64 // distinguishes the requests from Asker to First
+	Requester uint64 // the incarnation whose caller waits
+	First     uint64 // the incarnation that was asked first
+	Counter   uint64 // distinguishes the requests from Requester to First
 }
 
 // Answer is the answer to a request.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// An asker waits 20 ms for the owner, asks the standby too, and has 60 ms in all.
+// A requester waits 20 ms for the owner, asks the standby too, and has 60 ms in all.
 func TestFirstDecision(t *testing.T) {
 	for _, tt := range []struct {
 		name           string

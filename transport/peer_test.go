@@ -164,7 +164,7 @@ func TestSilentPeerReturns(t *testing.T) {
 }
 
 // After a standstill of this process the peer isn't taken for silent, so it can be asked again.
-func TestStandstillOfTheAsker(t *testing.T) {
+func TestStandstillOfTheRequester(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		var jump atomic.Int64
 		s.serve(2, &echo{s: s})

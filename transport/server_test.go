@@ -41,7 +41,7 @@ func TestRepeatedRequest(t *testing.T) {
 			s.askCall(peer, ex, time.Second)
 		}
 		owner.wantDecided(5, 6)
-		if tokens, known := server.answers.Find(id); id.Asker != 1 || id.First != 2 || ex.ID != id || !known || tokens != 5 {
+		if tokens, known := server.answers.Find(id); id.Requester != 1 || id.First != 2 || ex.ID != id || !known || tokens != 5 {
 			t.Errorf("ID %+v, then %+v, known %v with %d tokens; want the same ID from 1 to 2, known with 5 tokens", id, ex.ID, known, tokens)
 		}
 	})
@@ -207,8 +207,8 @@ func TestMalformedFramesEndTheStream(t *testing.T) {
 	})
 }
 
-// The report about a request comes the later, the longer its asker waits.
-func TestAnswersToAStarvedAskerAreKeptLonger(t *testing.T) {
+// The report about a request comes the later, the longer its requester waits.
+func TestAnswersToAStarvedRequesterAreKeptLonger(t *testing.T) {
 	const requests = answersPerPair + 500
 	for timeout, want := range map[time.Duration]int{250 * ms: answersPerPair, 10 * time.Second: requests} {
 		simulate(t, func(s *simulation) {

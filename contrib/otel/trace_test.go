@@ -92,12 +92,12 @@ func TestSpansOfOtherMethods(t *testing.T) {
 
 func TestSpanShowsTheWaitAndWhoDecided(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "9/hour")
+		requester, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "9/hour")
 		key := owner.KeyOf(rule, 0)
 		check := func(path string, least time.Duration) {
 			ctx, span := trace.NewTracerProvider().Tracer("test").Start(s.Context(), "GET /")
 			began := time.Now()
-			_, _ = otel.Trace(asker.Node).Take(ctx, rule, key, 1)
+			_, _ = otel.Trace(requester.Node).Take(ctx, rule, key, 1)
 			took := time.Since(began)
 			got := map[attribute.Key]any{}
 			for _, a := range span.(trace.ReadOnlySpan).Attributes() {

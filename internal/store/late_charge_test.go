@@ -66,11 +66,11 @@ func TestLateChargesLeaveNoDebt(t *testing.T) {
 			s, now := newStore(0), int64(0)
 			unreported := []store.LateCharge{lateCharge(rule, 0), lateCharge(rule, 0)} // of two replicas
 			for range rapid.IntRange(1, 12).Draw(rt, "phases") {
-				asker := rapid.IntRange(-1, 1).Draw(rt, "asker") // -1 reaches the owner
+				requester := rapid.IntRange(-1, 1).Draw(rt, "requester") // -1 reaches the owner
 				for range rapid.IntRange(1, 3*count).Draw(rt, "requests") {
 					now += per / (count * 9 / 10)
-					if asker >= 0 {
-						delta := &unreported[asker].Deltas[0]
+					if requester >= 0 {
+						delta := &unreported[requester].Deltas[0]
 						*delta = rule.Parts[0].Charge(*delta, 1, s.Time(clock.Instant(now)))
 					} else if v := take(t, s, rule, "alice", 1, now); !v.Allowed {
 						rt.Fatalf("%+v: take() at %v = %+v, want allowed", spec, time.Duration(now), v)

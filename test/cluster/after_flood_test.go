@@ -54,15 +54,15 @@ func peekFirst(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, re
 // large plan gets exactly its limit.
 func TestLargerPlanHasItsLimitAfterAFlood(t *testing.T) {
 	sim.Long(t)
-	story := func(s *sim.Cluster, owner, asker *sim.Replica, period string) {
+	story := func(s *sim.Cluster, owner, requester *sim.Replica, period string) {
 		free, gold := bucket.MustRule("api@free", "1000/"+period), bucket.MustRule("api@gold", "100000/"+period)
 		invented, customers := neighbors(owner, free, 1)
 		floodWithLateCost(s, owner, free, invented, func() {})
 		time.Sleep(free.Limits()[0].Per)
-		if passed := peekFirst(s, asker, gold, customers[0], 100, 4000); passed != 25 {
+		if passed := peekFirst(s, requester, gold, customers[0], 100, 4000); passed != 25 {
 			s.Errorf("%d requests of 4000 tokens pass, want 25", passed)
 		}
-		if u := mustUsage(s, asker, gold, customers[0]); u.Shared || u.Limits[0].Used != 100_000 {
+		if u := mustUsage(s, requester, gold, customers[0]); u.Shared || u.Limits[0].Used != 100_000 {
 			s.Errorf("Usage(customer) = %+v, want 100000 used tokens in its own bucket", u)
 		}
 	}

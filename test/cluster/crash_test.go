@@ -70,7 +70,7 @@ func TestExhaustedKeysStayExhaustedIfChangesOverlap(t *testing.T) {
 	}
 }
 
-// No request has noticed the crash before the join. So each asker still waits for the owner when
+// No request has noticed the crash before the join. So each requester still waits for the owner when
 // the new standby answers without a decision.
 func TestFormerStandbyDecidesWhileTheOwnerIsAwaited(t *testing.T) {
 	sim.Long(t)

@@ -86,8 +86,8 @@ func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 			} else if err := owner.Block(s.Context(), rule, key, 24*time.Hour); err != nil {
 				s.Fatal(err)
 			}
-			for _, asker := range s.Others(owner) {
-				for way, send := range entrances(asker, rule, key) {
+			for _, requester := range s.Others(owner) {
+				for way, send := range entrances(requester, rule, key) {
 					for _, d := range []time.Duration{0, 1, time.Millisecond, 1999 * time.Microsecond, 2 * time.Millisecond, 3 * time.Millisecond} {
 						deadline, cancel := context.WithTimeout(s.Context(), d)
 						if send(deadline) {
@@ -124,8 +124,8 @@ func TestResponseWaitsOnceForSilentReplicas(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				asker, owner := s.Replicas[0], s.Replicas[1]
-				limits := httpmw.New(asker.Node, httpmw.ClientIP(), httpmw.Log(slog.New(slog.DiscardHandler)))
+				requester, owner := s.Replicas[0], s.Replicas[1]
+				limits := httpmw.New(requester.Node, httpmw.ClientIP(), httpmw.Log(slog.New(slog.DiscardHandler)))
 				for _, name := range []string{"user", "address", "tenant"} {
 					rule := bucket.MustRule(name, "5/hour")
 					limits = limits.With(rule, append(x.opts, httpmw.Const(owner.KeyOf(rule, 0)))...)

@@ -45,15 +45,15 @@ func TestCallerBelowTheLimitIsNeverDenied(t *testing.T) {
 func TestRefundsEndDenials(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1/hour")
-		owner, asker, other := s.Replicas[0], s.Replicas[1], s.Replicas[2]
+		owner, requester, other := s.Replicas[0], s.Replicas[1], s.Replicas[2]
 		key := owner.KeyOf(rule, 0)
 		for _, refill := range []func(receipt bucket.Receipt){
-			func(receipt bucket.Receipt) { asker.MustRefund(receipt) },
-			func(bucket.Receipt) { asker.MustReset(rule, key) },
+			func(receipt bucket.Receipt) { requester.MustRefund(receipt) },
+			func(bucket.Receipt) { requester.MustReset(rule, key) },
 		} {
-			for _, next := range []*sim.Replica{asker, other} {
-				first := asker.MustTake(rule, key, 1)
-				if !first.Allowed || asker.MustTake(rule, key, 1).Allowed || other.MustTake(rule, key, 1).Allowed {
+			for _, next := range []*sim.Replica{requester, other} {
+				first := requester.MustTake(rule, key, 1)
+				if !first.Allowed || requester.MustTake(rule, key, 1).Allowed || other.MustTake(rule, key, 1).Allowed {
 					t.Errorf("1 of 3 requests must pass: %+v", first)
 				}
 				refill(first.Receipt)

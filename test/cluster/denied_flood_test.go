@@ -21,14 +21,14 @@ func requestsToOwners(s *sim.Cluster) (n int64) {
 }
 
 // runWithRemoteOwner gives f a replica that owns no key, and that waits for the owner patiently.
-func runWithRemoteOwner(t *testing.T, f func(s *sim.Cluster, asker *sim.Replica)) {
+func runWithRemoteOwner(t *testing.T, f func(s *sim.Cluster, requester *sim.Replica)) {
 	sim.Run(t, func(s *sim.Cluster) {
 		patient := func(c *cluster.Config) { c.RequestTimeout = time.Second }
 		s.Start(1, patient)
 		s.Settle()
-		asker := s.Start(1, asksOnly, patient)[0]
+		requester := s.Start(1, asksOnly, patient)[0]
 		s.Settle()
-		f(s, asker)
+		f(s, requester)
 	})
 }
 
@@ -76,12 +76,12 @@ func TestFloodSharesDenialsThatArriveLate(t *testing.T) {
 		{[]string{"10/second fixed", "1000/month"}, 1000},
 	} {
 		t.Run(fmt.Sprint(tt.limits), func(t *testing.T) {
-			runWithRemoteOwner(t, func(s *sim.Cluster, asker *sim.Replica) {
+			runWithRemoteOwner(t, func(s *sim.Cluster, requester *sim.Replica) {
 				var requests []loadRequest
 				for i, l := range tt.limits {
 					requests = append(requests, loadRequest{bucket.MustRule(fmt.Sprint("rule ", i), l), "attacker"})
 				}
-				for takeAll(s.Context(), asker, requests...) {
+				for takeAll(s.Context(), requester, requests...) {
 				}
 				s.Net.SetLatency(60 * time.Millisecond)
 				before, end := requestsToOwners(s), time.Now().Add(5*time.Second)
@@ -91,7 +91,7 @@ func TestFloodSharesDenialsThatArriveLate(t *testing.T) {
 					connections.Go(func() {
 						for ; time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 							answered.Add(1)
-							if takeAll(s.Context(), asker, requests...) {
+							if takeAll(s.Context(), requester, requests...) {
 								served.Add(1)
 							}
 						}
@@ -117,15 +117,15 @@ func TestBurstAfterADenial(t *testing.T) {
 	}{
 		{"100000/second", false, 1},
 		{"300/second fixed", false, 1},
-		{"300/month", true, 2}, // the asker doesn't know of the reset, so a few requests ask first
+		{"300/month", true, 2}, // the requester doesn't know of the reset, so a few requests ask first
 	} {
 		t.Run(tt.limit, func(t *testing.T) {
-			runWithRemoteOwner(t, func(s *sim.Cluster, asker *sim.Replica) {
+			runWithRemoteOwner(t, func(s *sim.Cluster, requester *sim.Replica) {
 				rule := bucket.MustRule("api", tt.limit)
 				if _, err := s.Replicas[0].Adjust(s.Context(), rule, "key", rule.Capacity()*1001/1000); err != nil {
 					s.Fatal(err)
 				}
-				d := asker.MustTake(rule, "key", 1)
+				d := requester.MustTake(rule, "key", 1)
 				if d.Allowed {
 					s.Fatal("the key isn't used up")
 				}
@@ -137,7 +137,7 @@ func TestBurstAfterADenial(t *testing.T) {
 				var burst sync.WaitGroup
 				for range 300 {
 					burst.Go(func() {
-						if d := asker.MustTake(rule, "key", 1); !d.Allowed {
+						if d := requester.MustTake(rule, "key", 1); !d.Allowed {
 							s.Errorf("Take() = %+v, want allowed", d)
 						}
 					})
@@ -154,12 +154,12 @@ func TestBurstAfterADenial(t *testing.T) {
 }
 
 func TestWhatARepeatedRefusalSkips(t *testing.T) {
-	runWithRemoteOwner(t, func(s *sim.Cluster, asker *sim.Replica) {
+	runWithRemoteOwner(t, func(s *sim.Cluster, requester *sim.Replica) {
 		owner, open := s.Replicas[0], bucket.MustRule("open", "100/day")
 		ask := func(first, second *bucket.Rule, key string, tokens int64) (all bucket.Decisions) {
 			for range 5 {
 				var err error
-				all, err = asker.TakeAll(s.Context(), []bucket.Charge{{Rule: first, Key: key, Tokens: tokens}, {Rule: second, Key: key, Tokens: 1}})
+				all, err = requester.TakeAll(s.Context(), []bucket.Charge{{Rule: first, Key: key, Tokens: tokens}, {Rule: second, Key: key, Tokens: 1}})
 				if err != nil {
 					s.Fatal(err)
 				}

@@ -3,12 +3,12 @@
 //
 //	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 //		rule := bucket.MustRule("api", "10/day")
-//		owner, asker := s.Replicas[0], s.Replicas[1]
+//		owner, requester := s.Replicas[0], s.Replicas[1]
 //		key := owner.KeyOf(rule, 0)
-//		asker.MustTake(rule, key, 4)
+//		requester.MustTake(rule, key, 4)
 //		s.Leave(owner)
 //		s.Settle()
-//		if left := asker.Left(rule, key); left != 6 {
+//		if left := requester.Left(rule, key); left != 6 {
 //			s.Errorf("%d tokens are left", left)
 //		}
 //	})

@@ -135,9 +135,9 @@ type refill struct {
 	at time.Time
 }
 
-// receipts has the receipts for a charge. asker has given the first receipt, and must refund.
+// receipts has the receipts for a charge. requester has given the first receipt, and must refund.
 type receipts struct {
-	asker     *sim.Replica
+	requester *sim.Replica
 	rule      *bucket.Rule
 	key       string
 	turn      time.Time // when the request may run; under a leaky bucket that can lie ahead
@@ -231,27 +231,27 @@ func (p *pair) requests(d time.Duration) {
 func (p *pair) request(during string) {
 	p.during = during
 	ready := p.Ready()
-	asker, rule := ready[p.Random.IntN(len(ready))], p.rules[p.Random.IntN(len(p.rules))]
+	requester, rule := ready[p.Random.IntN(len(ready))], p.rules[p.Random.IntN(len(p.rules))]
 	key, tokens := fmt.Sprint("key ", p.Random.IntN(3)), p.Random.Int64N(5)
 	switch n := p.Random.IntN(100); {
 	case n < 5:
-		p.reset(asker, rule, key)
+		p.reset(requester, rule, key)
 	case n < 20 && len(p.receipts) > 0:
 		p.refund(ready)
 	default:
 		if n > 95 {
 			tokens = p.Random.Int64N(200)
 		}
-		p.take(asker, rule, key, tokens)
+		p.take(requester, rule, key, tokens)
 	}
 	time.Sleep(time.Duration(p.Random.ExpFloat64() * float64(4*time.Millisecond)))
 }
 
 // take compares the decisions of the cluster and the single replica.
-func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens int64) {
+func (p *pair) take(requester *sim.Replica, rule *bucket.Rule, key string, tokens int64) {
 	began := time.Now()
-	many := asker.MustTake(rule, key, tokens)
-	p.record("take %d at %s, %v: %+v", rule, key, tokens, asker.Name(), time.Since(began), many)
+	many := requester.MustTake(rule, key, tokens)
+	p.record("take %d at %s, %v: %+v", rule, key, tokens, requester.Name(), time.Since(began), many)
 	one, err := p.one.Peek(p.Context(), rule, key, tokens)
 	if err != nil {
 		p.Fatal(err)
@@ -261,7 +261,7 @@ func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens in
 		p.denied++
 	}
 	last := p.refilled[rule.Name()+key]
-	refilled := last.by != asker && time.Since(last.at) <= sim.DenialTTL
+	refilled := last.by != requester && time.Since(last.at) <= sim.DenialTTL
 	if refilled && !many.Allowed && one.Allowed {
 		return
 	}
@@ -272,7 +272,7 @@ func (p *pair) take(asker *sim.Replica, rule *bucket.Rule, key string, tokens in
 	}
 	// The refund of a standby's charge waits for the next owner, so it shows only later.
 	if many.Receipt.Tokens() > 0 && time.Since(began) == 0 && !many.Degraded {
-		p.receipts = append(p.receipts, receipts{asker, rule, key, turn, many.Receipt, one.Receipt})
+		p.receipts = append(p.receipts, receipts{requester, rule, key, turn, many.Receipt, one.Receipt})
 	}
 	many.Receipt, one.Receipt = bucket.Receipt{}, bucket.Receipt{}
 	many.Path = one.Path
@@ -296,17 +296,17 @@ func (p *pair) record(format string, rule *bucket.Rule, key string, args ...any)
 	p.log[rule.Name()+key] = append(p.log[rule.Name()+key], text)
 }
 
-func (p *pair) reset(asker *sim.Replica, rule *bucket.Rule, key string) {
-	p.record("reset at %s", rule, key, asker.Name())
+func (p *pair) reset(requester *sim.Replica, rule *bucket.Rule, key string) {
+	p.record("reset at %s", rule, key, requester.Name())
 	err := bucket.ErrNoOwner
 	for errors.Is(err, bucket.ErrNoOwner) { // the owner has crashed
-		err = asker.Reset(p.Context(), rule, key)
+		err = requester.Reset(p.Context(), rule, key)
 	}
 	if err != nil {
 		p.Fatal(err)
 	}
 	p.one.MustReset(rule, key)
-	p.refilled[rule.Name()+key] = refill{asker, time.Now()}
+	p.refilled[rule.Name()+key] = refill{requester, time.Now()}
 }
 
 // refund refunds a random charge, unless its replica has ended.
@@ -314,7 +314,7 @@ func (p *pair) refund(ready []*sim.Replica) {
 	i := p.Random.IntN(len(p.receipts))
 	r := p.receipts[i]
 	p.receipts = slices.Delete(p.receipts, i, i+1)
-	if !slices.Contains(ready, r.asker) {
+	if !slices.Contains(ready, r.requester) {
 		return
 	}
 	// An owner only remembers a cancelled turn in the middle of a queue, in case all later ones are
@@ -322,8 +322,8 @@ func (p *pair) refund(ready []*sim.Replica) {
 	if r.turn.After(time.Now()) && !r.turn.Equal(p.lastTurn[r.rule.Name()+r.key]) {
 		return
 	}
-	p.record("refund at %s: %+v", r.rule, r.key, r.asker.Name(), r.many)
-	r.asker.MustRefund(r.many)
+	p.record("refund at %s: %+v", r.rule, r.key, r.requester.Name(), r.many)
+	r.requester.MustRefund(r.many)
 	p.one.MustRefund(r.one)
-	p.refilled[r.rule.Name()+r.key] = refill{r.asker, time.Now()}
+	p.refilled[r.rule.Name()+r.key] = refill{r.requester, time.Now()}
 }

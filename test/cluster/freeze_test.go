@@ -26,17 +26,17 @@ type busyQuotas struct {
 const busyKeys = 30
 
 // newBusyQuotas charges so much that a merge would drop the charges of an owner that began at zero.
-func newBusyQuotas(asker *sim.Replica) *busyQuotas {
+func newBusyQuotas(requester *sim.Replica) *busyQuotas {
 	q := &busyQuotas{bucket.MustRule("api", "1000/month calendar"), 1000}
-	q.charge(asker, 100)
+	q.charge(requester, 100)
 	return q
 }
 
 // charge charges each key, and takes a second.
-func (q *busyQuotas) charge(asker *sim.Replica, tokens int64) {
+func (q *busyQuotas) charge(requester *sim.Replica, tokens int64) {
 	var requests sync.WaitGroup
 	for key := range busyKeys {
-		requests.Go(func() { asker.MustTake(q.rule, fmt.Sprint(key), tokens) })
+		requests.Go(func() { requester.MustTake(q.rule, fmt.Sprint(key), tokens) })
 	}
 	time.Sleep(time.Second)
 	requests.Wait()
@@ -110,11 +110,11 @@ func TestResumingIsCheap(t *testing.T) {
 // counts.
 func TestLongFreezeEndsInATakeover(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rule, asker, frozen := bucket.MustRule("api", "10/month calendar; policy deny"), s.Replicas[0], s.Replicas[1]
+		rule, requester, frozen := bucket.MustRule("api", "10/month calendar; policy deny"), s.Replicas[0], s.Replicas[1]
 		key := frozen.KeyOf(rule, 0)
 		frozen.Pause()
 		time.Sleep(lag.MaxSilence + 2*promise.MaxTakeoverDelay)
-		if d := asker.MustTake(rule, key, 10); !d.Allowed || d.Degraded {
+		if d := requester.MustTake(rule, key, 10); !d.Allowed || d.Degraded {
 			t.Errorf("Take() after the takeover = %+v, want allowed by the owner", d)
 		}
 		frozen.Resume()

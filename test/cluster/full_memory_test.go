@@ -191,10 +191,10 @@ func TestFloodGivesAKeyItsLimitOnceMore(t *testing.T) {
 		"100/day", "100/day leaky burst 100", "100/day fixed", "100/day fixed aligned", "100/day calendar", "100/day sliding", "10/day log", "100/day log",
 	} {
 		aloneAndInACluster(t, limit, func(s *sim.Cluster) {
-			rule, owner, asker := bucket.MustRule("api", limit), s.Replicas[0], s.Replicas[len(s.Replicas)-1]
+			rule, owner, requester := bucket.MustRule("api", limit), s.Replicas[0], s.Replicas[len(s.Replicas)-1]
 			cost, flood := rule.Limits()[0].Count, newFlood(s, owner)
 			key, start, got := owner.KeyOf(rule, 0), time.Now(), int64(0)
-			take := func() { got += asker.MustTake(rule, key, cost).Receipt.Tokens() }
+			take := func() { got += requester.MustTake(rule, key, cost).Receipt.Tokens() }
 			for range rounds {
 				flood.during(take)
 				take()

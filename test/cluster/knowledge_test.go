@@ -15,27 +15,27 @@ func TestWhatIsKnownIsUsed(t *testing.T) {
 	sim.Long(t)
 	const owner, standby, worker = 0, 1, 2
 	for name, tt := range map[string]struct {
-		asker, silent int
-		wasDenied     bool
+		requester, silent int
+		wasDenied         bool
 	}{
-		"the asker's copy":   {standby, owner, false},
-		"the standby's copy": {worker, owner, false},
-		"the last denial":    {worker, worker, true},
+		"the requester's copy": {standby, owner, false},
+		"the standby's copy":   {worker, owner, false},
+		"the last denial":      {worker, worker, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 				s.Start(1, asksOnly)
 				s.Settle()
-				asker, reasons := s.Replicas[tt.asker], useUpAndBlock(s, s.Replicas[owner])
+				requester, reasons := s.Replicas[tt.requester], useUpAndBlock(s, s.Replicas[owner])
 				if tt.wasDenied {
 					for req := range reasons {
-						asker.MustTake(req.rule, req.key, 1)
+						requester.MustTake(req.rule, req.key, 1)
 					}
 				}
 				time.Sleep(2 * sim.DenialTTL)
 				hush(s, s.Replicas[tt.silent])
 				for req, reason := range reasons {
-					if d := asker.MustTake(req.rule, req.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {
+					if d := requester.MustTake(req.rule, req.key, 1); d.Allowed || !d.Degraded || d.Reason != reason {
 						s.Errorf("%v: got %+v, want a degraded denial with the reason %v", req.rule, d, reason)
 					}
 				}
@@ -49,15 +49,15 @@ func TestWhatIsKnownIsUsed(t *testing.T) {
 func TestLookSparesNoPenalty(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule, other := bucket.MustRule("login", "1/second; penalty 2/hour fixed"), bucket.MustRule("all", "100/second")
-		for i, asker := range s.Replicas {
+		for i, requester := range s.Replicas {
 			key := s.Replicas[0].KeyOf(rule, i)
 			for range 3 {
-				if _, err := asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: key, Tokens: 1}, {Rule: other, Key: "all", Tokens: 1}}); err != nil {
+				if _, err := requester.TakeAll(s.Context(), []bucket.Charge{{Rule: rule, Key: key, Tokens: 1}, {Rule: other, Key: "all", Tokens: 1}}); err != nil {
 					s.Fatal(err)
 				}
 			}
 			time.Sleep(2 * time.Second)
-			if d := asker.MustTake(rule, key, 1); d.Reason != bucket.ByPenalty {
+			if d := requester.MustTake(rule, key, 1); d.Reason != bucket.ByPenalty {
 				s.Errorf("replica %d: got %+v, want a penalty", i, d)
 			}
 		}

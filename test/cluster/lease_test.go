@@ -174,12 +174,12 @@ func TestLeasesInASplit(t *testing.T) {
 
 func TestReleaseWithoutAnOwnerArrivesLater(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rule, owner, asker := bucket.MustRule("exports", "1 concurrent"), s.Replicas[0], s.Replicas[1]
+		rule, owner, requester := bucket.MustRule("exports", "1 concurrent"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
-		lease, _, _ := asker.AcquireLease(s.Context(), rule, key, time.Hour)
+		lease, _, _ := requester.AcquireLease(s.Context(), rule, key, time.Hour)
 		time.Sleep(time.Second)
 		s.Crash(owner)
-		if err := asker.ReleaseLease(s.Context(), rule, key, lease); !errors.Is(err, bucket.ErrNoOwner) {
+		if err := requester.ReleaseLease(s.Context(), rule, key, lease); !errors.Is(err, bucket.ErrNoOwner) {
 			t.Errorf("ReleaseLease() = %v, want %v", err, bucket.ErrNoOwner)
 		}
 		s.Settle()

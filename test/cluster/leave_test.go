@@ -57,10 +57,10 @@ func TestLeave(t *testing.T) {
 						s.Error(err)
 					}
 				}
-				asker := s.Others(silent)[0]
+				requester := s.Others(silent)[0]
 				for i := range 200 {
 					key := fmt.Sprint("key ", i)
-					if asker.Locate(rule, key).Assigned != silent.Name() && asker.MustTake(rule, key, 1).Allowed {
+					if requester.Locate(rule, key).Assigned != silent.Name() && requester.MustTake(rule, key, 1).Allowed {
 						s.Errorf("%s is exhausted, and admits a request", key)
 					}
 				}
@@ -162,26 +162,26 @@ func TestLeaveFails(t *testing.T) {
 	})
 }
 
-// The owner refunds, but its answers are lost. The asker repeats the refunds, and becomes the owner
+// The owner refunds, but its answers are lost. The requester repeats the refunds, and becomes the owner
 // meanwhile.
-func TestAskerBecomesTheOwnerDuringARefund(t *testing.T) {
+func TestRequesterBecomesTheOwnerDuringARefund(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10/day")
+		requester, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10/day")
 		receipts := map[string]bucket.Receipt{}
 		for i := range 20 {
 			key := owner.KeyOf(rule, i)
-			asker.MustTake(rule, key, 7)
-			receipts[key] = asker.MustTake(rule, key, 3).Receipt
+			requester.MustTake(rule, key, 7)
+			receipts[key] = requester.MustTake(rule, key, 3).Receipt
 		}
-		s.Net.CutOneWay(owner.Host, asker.Host)
+		s.Net.CutOneWay(owner.Host, requester.Host)
 		time.AfterFunc(150*time.Millisecond, s.Net.HealAll)
 		for _, receipt := range receipts {
-			go func() { _ = asker.Refund(s.Context(), receipt) }() // ends in the background
+			go func() { _ = requester.Refund(s.Context(), receipt) }() // ends in the background
 		}
 		s.Leave(owner)
 		time.Sleep(time.Second)
 		for key := range receipts {
-			if left := asker.Left(rule, key); left != 3 {
+			if left := requester.Left(rule, key); left != 3 {
 				t.Errorf("%s has %d tokens left, want 3", key, left)
 			}
 		}

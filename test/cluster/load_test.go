@@ -27,7 +27,7 @@ type answer struct {
 	bucket.Decision
 	rule           *bucket.Rule
 	key            string
-	asker          *sim.Replica
+	requester      *sim.Replica
 	sent, returned time.Time
 	err            error
 }
@@ -58,7 +58,7 @@ func startLoad(s *sim.Cluster, interval time.Duration, requests ...loadRequest) 
 }
 
 func (l *load) ask(r *sim.Replica, req loadRequest) {
-	a := answer{rule: req.rule, key: req.key, asker: r, sent: time.Now()}
+	a := answer{rule: req.rule, key: req.key, requester: r, sent: time.Now()}
 	a.Decision, a.err = r.Take(context.Background(), req.rule, req.key, 1)
 	a.returned = time.Now()
 	l.mu.Lock()
@@ -100,7 +100,7 @@ func about(req loadRequest) func(*answer) bool {
 }
 
 func askedAt(replicas []*sim.Replica) func(*answer) bool {
-	return func(a *answer) bool { return slices.Contains(replicas, a.asker) }
+	return func(a *answer) bool { return slices.Contains(replicas, a.requester) }
 }
 
 // charged returns the charged tokens of a key, including a debt. The limit must be slow, so that no

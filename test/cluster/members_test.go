@@ -86,18 +86,18 @@ func TestBucketsOutliveTheirOwner(t *testing.T) {
 }
 
 // take charges the tokens. The result is the function for the refunds and the reset.
-func (u usage) take(key string, asker *sim.Replica) func() {
+func (u usage) take(key string, requester *sim.Replica) func() {
 	var receipts []bucket.Receipt
 	for range u.taken {
-		receipts = append(receipts, asker.MustTake(u.compiled, key, 1).Receipt)
+		receipts = append(receipts, requester.MustTake(u.compiled, key, 1).Receipt)
 	}
 	return func() {
 		slices.Reverse(receipts) // a queue frees a turn only if none stands behind it
 		for _, receipt := range receipts[:u.refunded] {
-			asker.MustRefund(receipt)
+			requester.MustRefund(receipt)
 		}
 		if u.reset {
-			asker.MustReset(u.compiled, key)
+			requester.MustReset(u.compiled, key)
 		}
 	}
 }

@@ -12,11 +12,11 @@ import (
 // A standby that receives nothing from the owner doesn't know that it was replaced. When the owner
 // crashes, it and its substitute ask each other.
 func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
-	for asker, name := range []string{"the replaced standby asks", "its substitute asks"} {
+	for requester, name := range []string{"the replaced standby asks", "its substitute asks"} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				rule := bucket.MustRule("quota", "100/day")
-				asker, replaced, owner := s.Replicas[asker], s.Replicas[0], s.Replicas[2]
+				requester, replaced, owner := s.Replicas[requester], s.Replicas[0], s.Replicas[2]
 				var keys []string
 				for i := 0; len(keys) < 4; i++ {
 					if l := owner.Locate(rule, fmt.Sprint(i)); l.Owner == owner.Name() && l.Standby == replaced.Name() {
@@ -36,13 +36,13 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 				time.Sleep(time.Second)
 				s.Kill(owner)
 				for _, key := range []string{usedUp, blocked, free} {
-					if d := asker.MustTake(rule, key, 1); d.Allowed != (key == free) {
+					if d := requester.MustTake(rule, key, 1); d.Allowed != (key == free) {
 						s.Errorf("the key %s of %v: allowed is %t", key, keys, d.Allowed)
 					}
 				}
 				var last int64
 				for _, tokens := range []int64{10, 5, 5, 5} {
-					d, _ := asker.TakeAtMost(s.Context(), rule, nearlyUsedUp, tokens)
+					d, _ := requester.TakeAtMost(s.Context(), rule, nearlyUsedUp, tokens)
 					last += d.Receipt.Tokens()
 				}
 				if last != 5 {
@@ -50,7 +50,7 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second)
 				for key, served := range map[string]int64{usedUp: 100, blocked: 0, free: 1, nearlyUsedUp: 95 + last} {
-					if u, err := asker.Usage(s.Context(), rule, key); err != nil || u.Limits[0].Used != served {
+					if u, err := requester.Usage(s.Context(), rule, key); err != nil || u.Limits[0].Used != served {
 						s.Errorf("the key %s of %v was served %d tokens, and has the usage %+v: %v", key, keys, served, u, err)
 					}
 				}

@@ -107,14 +107,14 @@ func TestJoinerHasTheOverridesWhenReady(t *testing.T) {
 func TestRetryAfterUnderALoweredQuota(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rate, quota := bucket.MustRule("rate", "99/second"), bucket.MustRule("quota", "9/month calendar")
-		asker, key := s.Replicas[0], s.Replicas[1].KeyOf(quota, 0)
-		asker.MustTake(quota, key, 1)
+		requester, key := s.Replicas[0], s.Replicas[1].KeyOf(quota, 0)
+		requester.MustTake(quota, key, 1)
 		lower := cluster.Override{Rule: "quota", AllKeys: true, Change: "1/month calendar", Until: time.Now().Add(time.Minute), By: "ann"}
-		if _, err := asker.Override(s.Context(), lower); err != nil {
+		if _, err := requester.Override(s.Context(), lower); err != nil {
 			s.Fatal(err)
 		}
 		for range 5 {
-			all, err := asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 1}})
+			all, err := requester.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 1}})
 			if d := all[1]; err != nil || d.Allowed || d.RetryAfter > time.Minute {
 				s.Errorf("TakeAll()[1] = %+v, %v; want denied with a RetryAfter of at most 1m", d, err)
 			}

@@ -30,18 +30,18 @@ func TestFaultsCostNoPenalty(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				rule := bucket.MustRule("api", "100/second; penalty 2/hour fixed")
-				owner, askers := s.Replicas[2], slices.Clone(s.Replicas[:2])
+				owner, requesters := s.Replicas[2], slices.Clone(s.Replicas[:2])
 				key := owner.KeyOf(rule, 0)
 				var running sync.WaitGroup
 				running.Go(func() { time.Sleep(time.Second); fault(s, owner) })
 				for i := range 8 * 80 {
-					running.Go(func() { askers[i%2].MustTake(rule, key, 1) })
+					running.Go(func() { requesters[i%2].MustTake(rule, key, 1) })
 					time.Sleep(time.Second / 80)
 				}
 				running.Wait()
 				s.Calm()
 				time.Sleep(5 * time.Second)
-				if d := askers[0].MustTake(rule, key, 1); !d.Allowed {
+				if d := requesters[0].MustTake(rule, key, 1); !d.Allowed {
 					s.Errorf("Take() after the fault = %+v, want allowed", d)
 				}
 			})

@@ -18,8 +18,8 @@ func TestForwardedRefundStaysInItsWindow(t *testing.T) {
 	} {
 		t.Run(text, func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-				owner, asker, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", text)
-				s.Net.SetDistance(owner.Host, asker.Host, distance)
+				owner, requester, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", text)
+				s.Net.SetDistance(owner.Host, requester.Host, distance)
 
 				// play opens a window with 1 token, and lets r take 90 so that the owner charges them
 				// at the given time in that window. The owner takes 5 more a second later, or
@@ -46,7 +46,7 @@ func TestForwardedRefundStaysInItsWindow(t *testing.T) {
 					return owner.Left(rule, key)
 				}
 				for _, at := range []time.Duration{0, time.Minute / 2, time.Minute - 2*distance, time.Minute - time.Millisecond} {
-					local, forwarded := play(owner, 0, at), play(asker, sim.Latency+distance, at)
+					local, forwarded := play(owner, 0, at), play(requester, sim.Latency+distance, at)
 					if forwarded != local {
 						s.Errorf("a charge at %v: %d tokens are left after its refund, want %d", at, forwarded, local)
 					}

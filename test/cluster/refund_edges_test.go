@@ -15,7 +15,7 @@ import (
 func TestRefundAtTheEdgesOfWindows(t *testing.T) {
 	sim.Long(t)
 	want := refundAtEdges(t, byOwner, ownerStays)
-	for _, route := range []refundRoute{byAsker, byText} {
+	for _, route := range []refundRoute{byRequester, byText} {
 		for _, event := range []refundEvent{ownerStays, ownerLeaves, ownerCrashes, refundIsReported} {
 			for name, used := range refundAtEdges(t, route, event) {
 				for i := range used {
@@ -33,9 +33,9 @@ func TestRefundAtTheEdgesOfWindows(t *testing.T) {
 type refundRoute string
 
 const (
-	byOwner refundRoute = "by the owner"
-	byAsker refundRoute = "by another replica"
-	byText  refundRoute = "as text, at a third replica whose clock is ahead"
+	byOwner     refundRoute = "by the owner"
+	byRequester refundRoute = "by another replica"
+	byText      refundRoute = "as text, at a third replica whose clock is ahead"
 )
 
 // refundEvent is what happens between a charge and its refund.
@@ -95,9 +95,9 @@ func refundAtEdges(t *testing.T, route refundRoute, event refundEvent) map[strin
 
 type edgeStory struct {
 	*sim.Cluster
-	owner, asker, settler *sim.Replica
-	way                   time.Duration // from the asker to the owner
-	start                 time.Time     // of a minute
+	owner, requester, settler *sim.Replica
+	way                       time.Duration // from the requester to the owner
+	start                     time.Time     // of a minute
 }
 
 const edgeRefundTime = 70 * time.Second
@@ -110,7 +110,7 @@ func newEdgeStory(s *sim.Cluster, route refundRoute) *edgeStory {
 	story := &edgeStory{s, s.Replicas[0], s.Replicas[1], s.Replicas[1], sim.Latency + distance, time.Now().Truncate(time.Minute).Add(2 * time.Minute)}
 	switch route {
 	case byOwner:
-		story.asker, story.settler, story.way = story.owner, story.owner, 0
+		story.requester, story.settler, story.way = story.owner, story.owner, 0
 	case byText:
 		story.settler = s.Replicas[2]
 		story.settler.Clock.Step(55 * time.Millisecond)
@@ -128,10 +128,10 @@ func (s *edgeStory) chargeAndRefund(c edgeCase, key string) (used []int64) {
 	// Another request uses the next window, so a refund into the wrong window shows.
 	time.AfterFunc(time.Until(s.start.Add(time.Minute+5*time.Millisecond)), func() { s.owner.MustTake(c.rule, key, 20) })
 	s.sleepUntil(c.at - s.way)
-	receipt := s.asker.MustTake(c.rule, key, 40).Receipt
-	if s.settler != s.asker {
+	receipt := s.requester.MustTake(c.rule, key, 40).Receipt
+	if s.settler != s.requester {
 		var err error
-		if receipt, err = s.settler.ParseReceipt(c.rule, key, s.asker.FormatReceipt(receipt)); err != nil {
+		if receipt, err = s.settler.ParseReceipt(c.rule, key, s.requester.FormatReceipt(receipt)); err != nil {
 			s.Error(err)
 		}
 	}

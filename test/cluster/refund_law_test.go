@@ -34,19 +34,19 @@ func TestRefundHasItsEffectOrIsCounted(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(path, "/", name), func(t *testing.T) {
 				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-					owner, asker := s.Replicas[0], s.Replicas[1]
-					if path == bucket.PathPolicy { // with a copy, the asker would decide as the standby
-						asker = s.Start(1, asksOnly)[0]
+					owner, requester := s.Replicas[0], s.Replicas[1]
+					if path == bucket.PathPolicy { // with a copy, the requester would decide as the standby
+						requester = s.Start(1, asksOnly)[0]
 						s.Settle()
 					}
-					estimates := chargeEstimates(s, path, asker, owner)
+					estimates := chargeEstimates(s, path, requester, owner)
 					time.Sleep(tt.after)
 					tt.happen(s, owner)
-					forAllAtOnce(estimates, func(e *estimate) { e.lower(s, asker) })
+					forAllAtOnce(estimates, func(e *estimate) { e.lower(s, requester) })
 					time.Sleep(6 * time.Second)
 					var kept int64
 					for _, e := range estimates {
-						used, served := 1000-asker.Left(e.rule, e.key), usedBefore+e.cost
+						used, served := 1000-requester.Left(e.rule, e.key), usedBefore+e.cost
 						mayIgnore := path == bucket.PathStandby && e.Delay > 0
 						if used < served || used > served && !mayIgnore {
 							s.Errorf("%v: %d tokens are used, and %d were served", e.rule, used, served)
@@ -74,7 +74,7 @@ const usedBefore = 20
 
 // chargeEstimates charges two keys of each algorithm, and sees to it that the decisions take the
 // path.
-func chargeEstimates(s *sim.Cluster, path bucket.Path, asker, owner *sim.Replica) (estimates []*estimate) {
+func chargeEstimates(s *sim.Cluster, path bucket.Path, requester, owner *sim.Replica) (estimates []*estimate) {
 	for i, text := range everyQuota {
 		if path == bucket.PathSlack {
 			if strings.HasSuffix(text, "leaky") || strings.HasSuffix(text, "log") {
@@ -93,10 +93,10 @@ func chargeEstimates(s *sim.Cluster, path bucket.Path, asker, owner *sim.Replica
 	case bucket.PathStandby:
 		hushBriefly(s, owner)
 	case bucket.PathPolicy:
-		hushBriefly(s, asker)
+		hushBriefly(s, requester)
 	}
-	forAllAtOnce(estimates, func(e *estimate) { e.Decision = asker.MustTake(e.rule, e.key, 10) })
-	for _, d := range asker.Metrics().Decisions {
+	forAllAtOnce(estimates, func(e *estimate) { e.Decision = requester.MustTake(e.rule, e.key, 10) })
+	for _, d := range requester.Metrics().Decisions {
 		if d.Count > 0 && (d.Path != path || d.Outcome != cluster.Allowed) {
 			s.Fatalf("got %+v, want only admissions on the path %v", d, path)
 		}
@@ -105,12 +105,12 @@ func chargeEstimates(s *sim.Cluster, path bucket.Path, asker, owner *sim.Replica
 }
 
 // lower changes the charge to the cost.
-func (e *estimate) lower(s *sim.Cluster, asker *sim.Replica) {
+func (e *estimate) lower(s *sim.Cluster, requester *sim.Replica) {
 	var err error
 	if e.cost == 0 {
-		err = asker.Refund(s.Context(), e.Receipt)
+		err = requester.Refund(s.Context(), e.Receipt)
 	} else {
-		_, err = asker.Settle(s.Context(), e.Receipt, e.cost)
+		_, err = requester.Settle(s.Context(), e.Receipt, e.cost)
 	}
 	if err != nil {
 		s.Errorf("refunding or settling under %v: %v", e.rule, err)

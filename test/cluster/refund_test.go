@@ -89,19 +89,19 @@ func TestRefundOfALateCharge(t *testing.T) {
 func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		rule, asker, owner := bucket.MustRule("api", "10/second fixed"), s.Replicas[0], s.Replicas[1]
+		rule, requester, owner := bucket.MustRule("api", "10/second fixed"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
 		owner.MustTake(rule, key, 1)
 		time.Sleep(900 * time.Millisecond)
-		d := asker.MustTake(rule, key, 5)
-		s.Net.Hush(asker.Host, owner.Host)
+		d := requester.MustTake(rule, key, 5)
+		s.Net.Hush(requester.Host, owner.Host)
 		time.AfterFunc(150*time.Millisecond, func() { owner.MustTake(rule, key, 10) })
 		time.AfterFunc(300*time.Millisecond, s.Net.HealAll)
-		if d, err := asker.Settle(s.Context(), d.Receipt, 0); err != nil || !d.Degraded {
+		if d, err := requester.Settle(s.Context(), d.Receipt, 0); err != nil || !d.Degraded {
 			t.Errorf("the refund didn't wait: %+v, %v", d, err)
 		}
 		time.Sleep(500 * time.Millisecond)
-		if left, ignored := owner.Left(rule, key), asker.Metrics().IgnoredRefunds; left != 0 || ignored != 0 {
+		if left, ignored := owner.Left(rule, key), requester.Metrics().IgnoredRefunds; left != 0 || ignored != 0 {
 			t.Errorf("%d tokens are left, want 0; %d tokens were ignored", left, ignored)
 		}
 	})
@@ -110,12 +110,12 @@ func TestChargeAgesWhileTheRefundWaits(t *testing.T) {
 // The owner makes a refund, but its answer comes too late, so a report brings the refund again.
 func TestRefundWithALateAnswerIsMadeOnce(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		rule, asker, owner := bucket.MustRule("api", "100/day fixed"), s.Replicas[0], s.Replicas[1]
+		rule, requester, owner := bucket.MustRule("api", "100/day fixed"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
-		asker.MustTake(rule, key, 50)
-		d := asker.MustTake(rule, key, 10)
-		s.Net.CutOneWay(owner.Host, asker.Host)
-		d, err := asker.Settle(s.Context(), d.Receipt, 3)
+		requester.MustTake(rule, key, 50)
+		d := requester.MustTake(rule, key, 10)
+		s.Net.CutOneWay(owner.Host, requester.Host)
+		d, err := requester.Settle(s.Context(), d.Receipt, 3)
 		before := owner.Left(rule, key)
 		s.Net.HealAll()
 		time.Sleep(3 * time.Second)
@@ -127,39 +127,39 @@ func TestRefundWithALateAnswerIsMadeOnce(t *testing.T) {
 
 func TestNegativeAdjustIsTriedOnce(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		rule, asker, owner := bucket.MustRule("api", "100/day fixed"), s.Replicas[0], s.Replicas[1]
+		rule, requester, owner := bucket.MustRule("api", "100/day fixed"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
-		asker.MustTake(rule, key, 50)
+		requester.MustTake(rule, key, 50)
 		hushBriefly(s, owner)
-		_, err := asker.Adjust(s.Context(), rule, key, -10)
+		_, err := requester.Adjust(s.Context(), rule, key, -10)
 		time.Sleep(3 * time.Second)
 		if left := owner.Left(rule, key); left != 50 || !errors.Is(err, bucket.ErrNoOwner) {
 			t.Errorf("%d tokens are left after %v, want 50", left, err)
 		}
-		if ignored := asker.Metrics().IgnoredRefunds; ignored != 10 {
+		if ignored := requester.Metrics().IgnoredRefunds; ignored != 10 {
 			t.Errorf("Metrics().IgnoredRefunds = %d, want 10", ignored)
 		}
 	})
 }
 
-// The standby has the charges, and the asker their refunds. The owner hears from the asker first,
+// The standby has the charges, and the requester their refunds. The owner hears from the requester first,
 // and there are more requests than it can remember.
 func TestRefundsDontOvertakeTheirCharges(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "100000/month calendar")
-		owner, standby, asker := s.Replicas[0], s.Replicas[1], s.Replicas[2]
+		owner, standby, requester := s.Replicas[0], s.Replicas[1], s.Replicas[2]
 		key := owner.KeyOf(rule, 0)
-		if asker.Locate(rule, key).Standby == asker.Name() {
-			standby, asker = asker, standby
+		if requester.Locate(rule, key).Standby == requester.Name() {
+			standby, requester = requester, standby
 		}
 		time.Sleep(time.Second)
 		hush(s, owner)
-		asker.MustTake(rule, key, 0)
+		requester.MustTake(rule, key, 0)
 		time.Sleep(time.Second)
 		const requests = 3000
 		for range requests {
-			if _, err := asker.Settle(s.Context(), asker.MustTake(rule, key, 10).Receipt, 1); err != nil {
+			if _, err := requester.Settle(s.Context(), requester.MustTake(rule, key, 10).Receipt, 1); err != nil {
 				t.Fatal(err)
 			}
 		}

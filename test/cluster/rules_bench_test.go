@@ -19,9 +19,9 @@ func BenchmarkManyRules(b *testing.B) {
 	const tenants = 100_000
 	for _, limits := range []int{1, 300, tenants} {
 		b.Run(fmt.Sprint(limits, " limits"), func(b *testing.B) {
-			asker := startOnLoopback(b)
-			owner := startOnLoopback(b, asker.Status().Address)
-			for !slices.ContainsFunc(asker.Status().Members, func(m cluster.Member) bool { return m.Name == owner.Status().Name }) {
+			requester := startOnLoopback(b)
+			owner := startOnLoopback(b, requester.Status().Address)
+			for !slices.ContainsFunc(requester.Status().Members, func(m cluster.Member) bool { return m.Name == owner.Status().Name }) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			time.Sleep(2 * time.Second) // the partitions move
@@ -33,7 +33,7 @@ func BenchmarkManyRules(b *testing.B) {
 			}
 			anyRule := bucket.MustRule("api", texts[0])
 			for i := 0; len(keys) < tenants; i++ {
-				if key := fmt.Sprint("tenant ", i); asker.Locate(anyRule, key).Assigned == owner.Status().Name {
+				if key := fmt.Sprint("tenant ", i); requester.Locate(anyRule, key).Assigned == owner.Status().Name {
 					keys = append(keys, key)
 				}
 			}
@@ -43,7 +43,7 @@ func BenchmarkManyRules(b *testing.B) {
 				i := requests.Add(1) % tenants
 				rule, err := rules.Rule("api", texts[i])
 				if err == nil {
-					_, err = asker.Take(b.Context(), rule, keys[i], 1)
+					_, err = requester.Take(b.Context(), rule, keys[i], 1)
 				}
 				if err != nil {
 					b.Error(err)

@@ -48,20 +48,20 @@ func TestSettle(t *testing.T) {
 	for _, text := range []string{"1000/minute", "1000/minute leaky", "1000/minute fixed", "1000/minute sliding", "1000/minute; 5000/hour", "1000/minute log"} {
 		t.Run(text, func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-				asker, rule := s.Replicas[0], bucket.MustRule("llm", text)
+				requester, rule := s.Replicas[0], bucket.MustRule("llm", text)
 				hasLog := rule.Limits()[0].Algorithm == bucket.SlidingLog
 				for i, cost := range []int64{0, 300, 500, 700, 1800} {
 					estimated, exact := s.Replicas[1].KeyOf(rule, 2*i), s.Replicas[1].KeyOf(rule, 2*i+1)
-					d := asker.MustTake(rule, estimated, 500)
-					if _, err := asker.Adjust(s.Context(), rule, exact, cost); hasLog && cost > 0 {
+					d := requester.MustTake(rule, estimated, 500)
+					if _, err := requester.Adjust(s.Context(), rule, exact, cost); hasLog && cost > 0 {
 						if !errors.Is(err, bucket.ErrNoDebt) {
 							t.Errorf("Adjust(%d tokens) = %v, want ErrNoDebt", cost, err)
 						}
 						continue
 					}
 					time.Sleep(10 * time.Second)
-					after, err := asker.Settle(s.Context(), d.Receipt, cost)
-					if want := asker.Left(rule, exact); err != nil || after.Remaining != want || asker.Left(rule, estimated) != want {
+					after, err := requester.Settle(s.Context(), d.Receipt, cost)
+					if want := requester.Left(rule, exact); err != nil || after.Remaining != want || requester.Left(rule, estimated) != want {
 						t.Errorf("%d tokens: %+v, %v; want %d tokens left", cost, after, err, want)
 					}
 				}

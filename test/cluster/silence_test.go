@@ -48,7 +48,7 @@ func TestNoDeadlineGetsPastABlock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				asker, owner := s.Replicas[0], s.Replicas[1]
+				requester, owner := s.Replicas[0], s.Replicas[1]
 				rule := bucket.MustRule("api", "90/day; policy allow")
 				var keys []string
 				for i := range 16 {
@@ -64,7 +64,7 @@ func TestNoDeadlineGetsPastABlock(t *testing.T) {
 					for operation, ask := range operations {
 						ctx, cancel := context.WithTimeout(s.Context(), deadline)
 						began := time.Now()
-						d, err := ask(ctx, asker, rule, keys[i%len(keys)])
+						d, err := ask(ctx, requester, rule, keys[i%len(keys)])
 						cancel()
 						isLate := time.Since(began) > deadline && operation != "TakeAll" // which finishes what it has begun
 						if d.Allowed || d.Degraded || err != nil && !errors.Is(err, context.DeadlineExceeded) || isLate {
@@ -99,12 +99,12 @@ func TestShortDeadlineGetsTheOwnersDecision(t *testing.T) {
 // too. Those callers alone are enough to find out.
 func TestShortDeadlinesDuringAnOutage(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		asker, rule := s.Replicas[0], bucket.MustRule("api", "10/day")
+		requester, rule := s.Replicas[0], bucket.MustRule("api", "10/day")
 		key := s.Replicas[1].KeyOf(rule, 0)
 		s.Crash(s.Replicas[1])
 		for began := time.Now(); time.Since(began) < 300*time.Millisecond; time.Sleep(time.Millisecond) {
 			ctx, cancel := context.WithTimeout(s.Context(), time.Millisecond)
-			d, err := asker.Take(ctx, rule, key, 1)
+			d, err := requester.Take(ctx, rule, key, 1)
 			cancel()
 			if err != nil {
 				continue
@@ -129,28 +129,28 @@ func (p pausing) Done() <-chan struct{} {
 	return p.Context.Done()
 }
 
-// The asker's process is throttled while it asks. The others are healthy, so the policy must not
+// The requester's process is throttled while it asks. The others are healthy, so the policy must not
 // decide.
-func TestAskerStandsStill(t *testing.T) {
+func TestRequesterStandsStill(t *testing.T) {
 	sim.Long(t)
 	for _, pause := range []time.Duration{45 * time.Millisecond, 70 * time.Millisecond} {
 		t.Run(pause.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				asker, rule := s.Replicas[0], bucket.MustRule("api", "10/day; policy deny")
+				requester, rule := s.Replicas[0], bucket.MustRule("api", "10/day; policy deny")
 				for i := range 6 {
 					key := s.Replicas[1].KeyOf(rule, i)
-					for _, r := range s.Others(asker) {
-						s.Net.Hush(asker.Host, r.Host)
+					for _, r := range s.Others(requester) {
+						s.Net.Hush(requester.Host, r.Host)
 					}
 					ctx := pausing{s.Context(), sync.OnceFunc(func() {
 						time.Sleep(pause)
 						time.AfterFunc(5*time.Millisecond, s.Net.HealAll)
 					})}
-					if d, err := asker.Take(ctx, rule, key, 1); err != nil || !d.Allowed {
+					if d, err := requester.Take(ctx, rule, key, 1); err != nil || !d.Allowed {
 						t.Errorf("Take() = %+v, %v; want allowed", d, err)
 					}
 					time.Sleep(time.Second)
-					if left := asker.Left(rule, key); left != 9 {
+					if left := requester.Left(rule, key); left != 9 {
 						t.Errorf("%d tokens are left, want 9", left)
 					}
 				}
@@ -163,28 +163,28 @@ func TestAskerStandsStill(t *testing.T) {
 func TestSettlementsDontHoldTheResponse(t *testing.T) {
 	sim.Long(t)
 	for name, happen := range map[string]func(*sim.Cluster){
-		"owner killed":  func(s *sim.Cluster) { s.Kill(s.Replicas[1]) },
-		"owner crashed": func(s *sim.Cluster) { s.Crash(s.Replicas[1]) },
-		"asker cut off": func(s *sim.Cluster) { s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:])) },
+		"owner killed":      func(s *sim.Cluster) { s.Kill(s.Replicas[1]) },
+		"owner crashed":     func(s *sim.Cluster) { s.Crash(s.Replicas[1]) },
+		"requester cut off": func(s *sim.Cluster) { s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:])) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				asker, rule := s.Replicas[0], bucket.MustRule("login", "100/day; policy allow")
+				requester, rule := s.Replicas[0], bucket.MustRule("login", "100/day; policy allow")
 				key := s.Replicas[1].KeyOf(rule, 0)
-				before := asker.MustTake(rule, key, 5).Receipt
+				before := requester.MustTake(rule, key, 5).Receipt
 				happen(s)
-				during := asker.MustTake(rule, key, 5).Receipt
+				during := requester.MustTake(rule, key, 5).Receipt
 				for _, receipt := range []bucket.Receipt{before, during} {
 					for _, cost := range []int64{0, 5, 9} {
 						began := time.Now()
-						_, err := asker.Settle(s.Context(), receipt, cost)
+						_, err := requester.Settle(s.Context(), receipt, cost)
 						if took := time.Since(began); took > sim.RequestTimeout || err != nil {
 							t.Errorf("%d tokens for %+v: %v after %v", cost, receipt, err, took)
 						}
 					}
 				}
 				began := time.Now()
-				if _, err := asker.Adjust(s.Context(), rule, key, 9); time.Since(began) > sim.RequestTimeout || err != nil {
+				if _, err := requester.Adjust(s.Context(), rule, key, 9); time.Since(began) > sim.RequestTimeout || err != nil {
 					t.Errorf("Adjust() = %v after %v, want nil within %v", err, time.Since(began), sim.RequestTimeout)
 				}
 			})
@@ -197,18 +197,18 @@ func TestRefundOutlastsASilence(t *testing.T) {
 	for _, outage := range []time.Duration{700 * time.Millisecond, 2500 * time.Millisecond} {
 		t.Run(outage.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-				asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("login", "10/day fixed")
+				requester, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("login", "10/day fixed")
 				key := owner.KeyOf(rule, 0)
 				owner.MustTake(rule, key, 1)
 				time.Sleep(time.Second)
-				first, second := asker.MustTake(rule, key, 4), asker.MustTake(rule, key, 2)
-				s.Net.Hush(asker.Host, owner.Host)
-				asker.MustRefund(first.Receipt)
+				first, second := requester.MustTake(rule, key, 4), requester.MustTake(rule, key, 2)
+				s.Net.Hush(requester.Host, owner.Host)
+				requester.MustRefund(first.Receipt)
 				time.Sleep(outage - sim.RequestTimeout)
-				asker.MustRefund(second.Receipt)
+				requester.MustRefund(second.Receipt)
 				s.Net.HealAll()
-				s.Leave(asker)
-				if left, ignored := owner.Left(rule, key), asker.Metrics().IgnoredRefunds; left != 9 || ignored != 0 {
+				s.Leave(requester)
+				if left, ignored := owner.Left(rule, key), requester.Metrics().IgnoredRefunds; left != 9 || ignored != 0 {
 					t.Errorf("%d tokens are left, want 9; %d count as ignored", left, ignored)
 				}
 			})
@@ -221,16 +221,16 @@ func TestRefundOutlastsASilence(t *testing.T) {
 func TestDegradedChargeIsSettled(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-		rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
+		rule, requester, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
 		for n := range 24 {
 			key, cost, wait := owner.KeyOf(rule, n), []int64{0, 2, 5, 8}[n%4], []time.Duration{0, 5 * time.Second}[n/4%2]
 			for _, r := range s.Others(owner) {
 				s.Net.Hush(owner.Host, r.Host)
 			}
-			d := asker.MustTake(rule, key, 5)
+			d := requester.MustTake(rule, key, 5)
 			s.Net.HealAll()
 			time.Sleep(wait)
-			if _, err := asker.Settle(s.Context(), d.Receipt, cost); err != nil || !d.Degraded {
+			if _, err := requester.Settle(s.Context(), d.Receipt, cost); err != nil || !d.Degraded {
 				t.Errorf("Take() = %+v, Settle() = %v; want a degraded decision and no error", d, err)
 			}
 			time.Sleep(2 * time.Second)
@@ -245,21 +245,21 @@ func TestDegradedChargeIsSettled(t *testing.T) {
 func TestOldDegradedChargeIsSettledAfterAMove(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
+		rule, requester, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
-		for n := 1; asker.Locate(rule, key).Standby == asker.Status().Name; n++ { // a standby would remember the id
+		for n := 1; requester.Locate(rule, key).Standby == requester.Status().Name; n++ { // a standby would remember the id
 			key = owner.KeyOf(rule, n)
 		}
 		owner.Host.Pause()
-		d := asker.MustTake(rule, key, 5)
+		d := requester.MustTake(rule, key, 5)
 		owner.Host.Resume()
 		time.Sleep(65 * time.Second)
-		for _, r := range s.Others(asker) {
+		for _, r := range s.Others(requester) {
 			s.Leave(r)
 		}
-		_, err := asker.Settle(s.Context(), d.Receipt, 2)
+		_, err := requester.Settle(s.Context(), d.Receipt, 2)
 		time.Sleep(2 * time.Second)
-		if left := asker.Left(rule, key); left != 8 || !d.Degraded || err != nil {
+		if left := requester.Left(rule, key); left != 8 || !d.Degraded || err != nil {
 			t.Errorf("%d tokens are left after %+v, %v", left, d, err)
 		}
 	})
@@ -271,20 +271,20 @@ func TestRefundsBeforeATakeover(t *testing.T) {
 	for name, end := range map[string]func(*sim.Cluster, *sim.Replica){"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				rule, asker, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
+				rule, requester, owner := bucket.MustRule("api", "10/month calendar"), s.Replicas[0], s.Replicas[1]
 				var keys []string
-				for n := range 6 { // the asker is the standby of some
+				for n := range 6 { // the requester is the standby of some
 					keys = append(keys, owner.KeyOf(rule, n))
 				}
 				end(s, owner)
 				for _, key := range keys {
-					if _, err := asker.Settle(s.Context(), asker.MustTake(rule, key, 5).Receipt, 2); err != nil {
+					if _, err := requester.Settle(s.Context(), requester.MustTake(rule, key, 5).Receipt, 2); err != nil {
 						t.Error(err)
 					}
 				}
 				time.Sleep(10 * time.Second)
 				for _, key := range keys {
-					if left := asker.Left(rule, key); left != 8 {
+					if left := requester.Left(rule, key); left != 8 {
 						t.Errorf("%s has %d tokens left", key, left)
 					}
 				}
@@ -299,13 +299,13 @@ func TestRefusalCostsNothingWhileAnOwnerIsPaused(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rate, quota := bucket.MustRule("rate", "0/hour"), bucket.MustRule("quota", "9000/month calendar")
-		asker, owner := s.Replicas[0], s.Replicas[1]
+		requester, owner := s.Replicas[0], s.Replicas[1]
 		var requests sync.WaitGroup
 		owner.Host.Pause()
 		for n := range 20 {
 			key := owner.KeyOf(quota, n)
 			requests.Go(func() {
-				_, _ = asker.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 4000}})
+				_, _ = requester.TakeAll(s.Context(), []bucket.Charge{{Rule: rate, Key: key, Tokens: 1}, {Rule: quota, Key: key, Tokens: 4000}})
 			})
 		}
 		time.Sleep(4 * sim.RequestTimeout / 5)
@@ -320,19 +320,19 @@ func TestRefusalCostsNothingWhileAnOwnerIsPaused(t *testing.T) {
 	})
 }
 
-// The link between asker and owner is cut, and the standby passes the requests on. If the asker is
+// The link between requester and owner is cut, and the standby passes the requests on. If the requester is
 // the standby, another replica does.
 func TestStandbyPassesRequestsOn(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "10/day")
-		asker, owner := s.Replicas[0], s.Replicas[1]
-		s.Net.Cut(asker.Host, owner.Host)
+		requester, owner := s.Replicas[0], s.Replicas[1]
+		s.Net.Cut(requester.Host, owner.Host)
 		for i := range 12 {
 			key := owner.KeyOf(rule, i)
-			asker.MustTake(rule, key, 4)
+			requester.MustTake(rule, key, 4)
 			owner.MustTake(rule, key, 3)
-			if d := asker.MustTake(rule, key, 1); !d.Allowed || d.Degraded || d.Remaining != 2 {
+			if d := requester.MustTake(rule, key, 1); !d.Allowed || d.Degraded || d.Remaining != 2 {
 				t.Errorf("Take(%q) = %+v, want allowed by the owner with 2 remaining", key, d)
 			}
 		}

@@ -40,20 +40,20 @@ func TestSlackInventsNoHeaders(t *testing.T) {
 // would give its replica a new allowance.
 func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10000/hour; slack 4")
+		requester, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10000/hour; slack 4")
 		for cost := range 3 { // a refund, no change, a higher cost
 			key, passed := owner.KeyOf(rule, cost), 0
 			if err := owner.Block(s.Context(), rule, key, time.Hour); err != nil {
 				s.Fatal(err)
 			}
 			for range 10 {
-				d := asker.MustTake(rule, key, 1)
+				d := requester.MustTake(rule, key, 1)
 				time.Sleep(400 * time.Millisecond)
 				if !d.Allowed {
 					continue
 				}
 				passed++
-				if _, err := asker.Settle(s.Context(), d.Receipt, int64(cost)); err != nil {
+				if _, err := requester.Settle(s.Context(), d.Receipt, int64(cost)); err != nil {
 					t.Error(err)
 				}
 			}
@@ -65,25 +65,25 @@ func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
 }
 
 // The owner charges a batch of reports, but its answers come too late. When they flow again, the
-// asker sends more requests than the owner remembers answers. The repeated reports must not come
+// requester sends more requests than the owner remembers answers. The repeated reports must not come
 // after those.
 func TestSlackIsChargedOnceAfterALostAnswer(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		asker, owner := s.Replicas[0], s.Replicas[1]
+		requester, owner := s.Replicas[0], s.Replicas[1]
 		rule, exact := bucket.MustRule("api", "100/day; slack 30"), bucket.MustRule("exact", "100000/day")
 		keys := slices.DeleteFunc(keysOf(600), func(key string) bool { return owner.Locate(rule, key).Assigned != owner.Name() })
 		busy := owner.KeyOf(exact, 0)
 		for _, key := range keys {
-			asker.MustTake(rule, key, 5)
+			requester.MustTake(rule, key, 5)
 		}
-		s.Net.CutOneWay(owner.Host, asker.Host)
+		s.Net.CutOneWay(owner.Host, requester.Host)
 		for owner.Left(rule, keys[0]) == 100 { // until the next tick
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(510 * time.Millisecond) // the batch has given up
 		s.Net.HealAll()
 		time.Sleep(2 * sim.RoundTrip)
-		rush(slices.Repeat([]*sim.Replica{asker}, 700), exact, busy, 3)
+		rush(slices.Repeat([]*sim.Replica{requester}, 700), exact, busy, 3)
 		time.Sleep(time.Second)
 		wrong := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return owner.Left(rule, key) == 95 })
 		if len(wrong) > 0 {
@@ -97,17 +97,17 @@ func TestSlackIsChargedOnceAfterALostAnswer(t *testing.T) {
 func TestSilentOwnersCostNoGoroutinePerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := sim.New(t)
-		asker := s.Start(3)[0]
+		requester := s.Start(3)[0]
 		s.Settle()
 		rule := bucket.MustRule("api", "100/day; slack 30")
 		for _, key := range keysOf(600) {
-			asker.MustTake(rule, key, 1)
+			requester.MustTake(rule, key, 1)
 		}
 		before := runtime.NumGoroutine()
-		for _, r := range s.Others(asker) {
-			s.Net.Hush(asker.Host, r.Host)
+		for _, r := range s.Others(requester) {
+			s.Net.Hush(requester.Host, r.Host)
 		}
-		time.Sleep(4 * time.Second) // the asker has noticed the silence
+		time.Sleep(4 * time.Second) // the requester has noticed the silence
 		most := 0
 		for range 20 {
 			time.Sleep(50 * time.Millisecond)
@@ -122,11 +122,11 @@ func TestSilentOwnersCostNoGoroutinePerKey(t *testing.T) {
 // A report whose answer is late is charged once.
 func TestLateReportIsChargedOnce(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		asker, owner := s.Replicas[0], s.Replicas[1]
+		requester, owner := s.Replicas[0], s.Replicas[1]
 		rule := bucket.MustRule("api", "100/year; slack 20; policy deny")
 		key := owner.KeyOf(rule, 0)
 		s.Net.SetLatency(300 * time.Millisecond)
-		d := asker.MustTake(rule, key, 8)
+		d := requester.MustTake(rule, key, 8)
 		time.Sleep(400 * time.Millisecond)
 		s.Net.SetLatency(time.Millisecond)
 		time.Sleep(2 * time.Second)
@@ -139,22 +139,22 @@ func TestLateReportIsChargedOnce(t *testing.T) {
 // If nobody answers a report, its tokens reach the owner later, and stay charged.
 func TestUnansweredReportsStayCharged(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		asker, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "100/year; slack 30")
+		requester, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "100/year; slack 30")
 		s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
-		for _, r := range s.Others(asker) {
-			s.Net.Reset(asker.Host, r.Host) // or the reports would arrive after the split
+		for _, r := range s.Others(requester) {
+			s.Net.Reset(requester.Host, r.Host) // or the reports would arrive after the split
 		}
 		receipts := map[string]bucket.Receipt{}
-		for n := range 8 { // the asker isn't the standby of all of them
+		for n := range 8 { // the requester isn't the standby of all of them
 			key := owner.KeyOf(rule, n)
-			receipts[key] = asker.MustTake(rule, key, 8).Receipt
+			receipts[key] = requester.MustTake(rule, key, 8).Receipt
 		}
 		time.Sleep(1700 * time.Millisecond)
 		s.Net.HealAll()
 		s.Settle()
 		time.Sleep(2 * time.Second)
 		for key, receipt := range receipts {
-			asker.MustRefund(receipt) // ignored, because the report of the slack was degraded
+			requester.MustRefund(receipt) // ignored, because the report of the slack was degraded
 			if left := owner.Left(rule, key); left != 92 {
 				s.Errorf("%s: %d tokens are left", key, left)
 			}

@@ -136,7 +136,7 @@ func TestSlackAtScale(t *testing.T) {
 
 func TestSlackRefundsAtEveryStageOfTheReport(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		owner, asker := s.Replicas[0], s.Replicas[1]
+		owner, requester := s.Replicas[0], s.Replicas[1]
 		for i, limit := range []string{"1000/year", "1000/day fixed", "1000/day sliding"} {
 			rule := bucket.MustRule(fmt.Sprint("api", i), limit+"; slack 90")
 			for n, c := range []struct {
@@ -144,13 +144,13 @@ func TestSlackRefundsAtEveryStageOfTheReport(t *testing.T) {
 				after  time.Duration
 			}{{5, 0}, {20, 0}, {20, sim.Latency / 2}, {20, sim.Latency * 3 / 2}, {5, time.Second}} {
 				key := owner.KeyOf(rule, n)
-				d := asker.MustTake(rule, key, c.tokens)
+				d := requester.MustTake(rule, key, c.tokens)
 				time.Sleep(c.after)
-				settled, err := asker.Settle(s.Context(), d.Receipt, 2)
+				settled, err := requester.Settle(s.Context(), d.Receipt, 2)
 				if !d.BySlack || d.Remaining != 0 || err != nil {
 					s.Fatalf("Take() = %+v, Settle() = %v; want BySlack with 0 remaining, and no error", d, err)
 				}
-				asker.MustRefund(settled.Receipt)
+				requester.MustRefund(settled.Receipt)
 				time.Sleep(time.Second)
 				// A token bucket refunds a little less with each moment, and Left rounds down.
 				if left := owner.Left(rule, key); left < 999 || i > 0 && left != 1000 {
@@ -165,10 +165,10 @@ func TestSlackUnderBlocksAndShortDeadlines(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 100")
-		owner, asker := s.Replicas[0], s.Replicas[1]
+		owner, requester := s.Replicas[0], s.Replicas[1]
 		blocked, usedUp := owner.KeyOf(rule, 0), owner.KeyOf(rule, 1)
 		owner.MustTake(rule, usedUp, 1000)
-		if err := asker.Block(s.Context(), rule, blocked, 24*time.Hour); err != nil {
+		if err := requester.Block(s.Context(), rule, blocked, 24*time.Hour); err != nil {
 			s.Fatal(err)
 		}
 		for key, want := range map[string]int{blocked: 50, usedUp: 75} { // the allowances of those who don't know
@@ -187,10 +187,10 @@ func TestSlackUnderBlocksAndShortDeadlines(t *testing.T) {
 		}
 		owner.MustReset(rule, blocked)
 		time.Sleep(sim.DenialTTL)
-		if first, second := asker.MustTake(rule, blocked, 1), asker.MustTake(rule, blocked, 1); first.BySlack || !second.BySlack {
+		if first, second := requester.MustTake(rule, blocked, 1), requester.MustTake(rule, blocked, 1); first.BySlack || !second.BySlack {
 			s.Errorf("after a reset: %+v, then %+v", first, second)
 		}
-		if d := asker.MustTake(rule.LowPriority(20), blocked, 1); d.BySlack {
+		if d := requester.MustTake(rule.LowPriority(20), blocked, 1); d.BySlack {
 			s.Error("a request of low priority was admitted by slack")
 		}
 	})
@@ -199,18 +199,18 @@ func TestSlackUnderBlocksAndShortDeadlines(t *testing.T) {
 func TestSlackIsReportedInOneFrameAndAtClose(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 100")
-		owner, asker := s.Replicas[0], s.Replicas[1]
-		before := asker.Status().Traffic.Frames.Count()
+		owner, requester := s.Replicas[0], s.Replicas[1]
+		before := requester.Status().Traffic.Frames.Count()
 		for n := range 50 {
-			asker.MustTake(rule, owner.KeyOf(rule, n), 1)
+			requester.MustTake(rule, owner.KeyOf(rule, n), 1)
 		}
 		time.Sleep(300 * time.Millisecond)
-		if m := asker.Status(); m.Traffic.Frames.Count() != before+1 || m.Slack.Keys != 0 {
+		if m := requester.Status(); m.Traffic.Frames.Count() != before+1 || m.Slack.Keys != 0 {
 			s.Errorf("sent %d frames, Slack = %+v; want 1 frame and no keys", m.Traffic.Frames.Count()-before, m.Slack)
 		}
 		key := owner.KeyOf(rule, 0)
-		asker.MustTake(rule, key, 7)
-		s.Leave(asker)
+		requester.MustTake(rule, key, 7)
+		s.Leave(requester)
 		if left := owner.Left(rule, key); left != 992 {
 			s.Errorf("%d tokens are left, want 992", left)
 		}
@@ -221,12 +221,12 @@ func TestSlackEndsWithASilenceAndReturnsAfterIt(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 90; policy deny")
-		owner, asker := s.Replicas[0], s.Replicas[1]
+		owner, requester := s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
 		s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
 		bySlack := 0
 		for range 90 {
-			if asker.MustTake(rule, key, 1).BySlack {
+			if requester.MustTake(rule, key, 1).BySlack {
 				bySlack++
 			}
 			time.Sleep(8 * time.Millisecond)
@@ -237,7 +237,7 @@ func TestSlackEndsWithASilenceAndReturnsAfterIt(t *testing.T) {
 		if left := owner.Left(rule, key); bySlack != 30 || left != 910 {
 			s.Errorf("%d requests by slack, and %d tokens left; want 30 and 910", bySlack, left)
 		}
-		if d := asker.MustTake(rule, key, 1); !d.BySlack {
+		if d := requester.MustTake(rule, key, 1); !d.BySlack {
 			s.Errorf("no allowance after the silence: %+v", d)
 		}
 	})
@@ -263,12 +263,12 @@ func TestTooLittleSlackIsLoggedOnce(t *testing.T) {
 func TestAskOnlyReplicasHaveNoAllowance(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		rule := bucket.MustRule("api", "1000/year; slack 100")
-		owner, asker := s.Replicas[0], s.Replicas[1]
+		owner, requester := s.Replicas[0], s.Replicas[1]
 		job := s.Start(1, asksOnly)[0]
 		time.Sleep(3 * time.Second)
 		key := owner.KeyOf(rule, 0)
-		if atJob, atAsker := job.MustTake(rule, key, 1), asker.MustTake(rule, key, 50); atJob.BySlack || !atAsker.BySlack {
-			s.Errorf("with AskOnly: %+v; without: %+v", atJob, atAsker)
+		if atJob, atRequester := job.MustTake(rule, key, 1), requester.MustTake(rule, key, 50); atJob.BySlack || !atRequester.BySlack {
+			s.Errorf("with AskOnly: %+v; without: %+v", atJob, atRequester)
 		}
 	})
 }

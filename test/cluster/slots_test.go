@@ -157,17 +157,17 @@ func TestWaitingOutlivesTheOwner(t *testing.T) {
 	const messages = 5 * time.Millisecond // until the next caller learns of a free slot
 	for _, tt := range []struct {
 		name   string
-		change func(j *jobs, owner, asker *sim.Replica)
+		change func(j *jobs, owner, requester *sim.Replica)
 		pause  time.Duration
 	}{
 		{"stable", func(*jobs, *sim.Replica, *sim.Replica) {}, messages},
 		{"join", func(j *jobs, _, _ *sim.Replica) { j.Join() }, 100 * time.Millisecond},
 		{"owner leaves", func(j *jobs, owner, _ *sim.Replica) { j.Leave(owner) }, 100 * time.Millisecond},
-		{"asker leaves", func(j *jobs, _, asker *sim.Replica) { j.Leave(asker) }, 100 * time.Millisecond},
+		{"requester leaves", func(j *jobs, _, requester *sim.Replica) { j.Leave(requester) }, 100 * time.Millisecond},
 		{"owner ends", func(j *jobs, owner, _ *sim.Replica) { j.end(owner); j.Kill(owner) }, 3*time.Second + messages},
-		{"asker ends", func(j *jobs, _, asker *sim.Replica) { j.end(asker); j.Kill(asker) }, 3*time.Second + messages},
+		{"requester ends", func(j *jobs, _, requester *sim.Replica) { j.end(requester); j.Kill(requester) }, 3*time.Second + messages},
 		{"owner is silent", func(j *jobs, owner, _ *sim.Replica) { j.end(owner); j.Crash(owner) }, 3*time.Second + messages},
-		{"asker is silent", func(j *jobs, _, asker *sim.Replica) { j.end(asker); j.Crash(asker) }, 3*time.Second + messages},
+		{"requester is silent", func(j *jobs, _, requester *sim.Replica) { j.end(requester); j.Crash(requester) }, 3*time.Second + messages},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -199,14 +199,14 @@ func TestWaitingOutlivesTheOwner(t *testing.T) {
 func TestSlotsWithoutAConnectionToTheOwner(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-		rule, asker, began := bucket.MustRule("export", "1 concurrent; policy deny"), s.Replicas[1], time.Now()
+		rule, requester, began := bucket.MustRule("export", "1 concurrent; policy deny"), s.Replicas[1], time.Now()
 		key := s.Replicas[0].KeyOf(rule, 0)
-		s.Net.Cut(asker.Host, s.Replicas[0].Host)
+		s.Net.Cut(requester.Host, s.Replicas[0].Host)
 		time.AfterFunc(5*time.Second, s.Net.HealAll)
-		if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed || !d.Degraded {
+		if _, d, err := requester.Acquire(s.Context(), rule, key); err != nil || d.Allowed || !d.Degraded {
 			t.Errorf("while the link is cut: %+v, %v", d, err)
 		}
-		release, _, err := asker.AcquireWait(s.Context(), rule, key)
+		release, _, err := requester.AcquireWait(s.Context(), rule, key)
 		release()
 		if after := time.Since(began); err != nil || after < 5*time.Second || after > 8*time.Second {
 			t.Errorf("the job began after %v, while the link was cut for 5 s: %v", after, err)
@@ -274,11 +274,11 @@ func TestSlotsFollowThePolicyAfterACrash(t *testing.T) {
 
 func TestReplicaWithoutTheOwnerHasAShareOfTheSlots(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rule, owner, asker := bucket.MustRule("export", "6 concurrent"), s.Replicas[0], s.Replicas[1]
+		rule, owner, requester := bucket.MustRule("export", "6 concurrent"), s.Replicas[0], s.Replicas[1]
 		key := owner.KeyOf(rule, 0)
-		s.Net.Cut(asker.Host, owner.Host)
+		s.Net.Cut(requester.Host, owner.Host)
 		for i, want := range []bool{true, true, false} {
-			if _, d, err := asker.Acquire(s.Context(), rule, key); err != nil || d.Allowed != want {
+			if _, d, err := requester.Acquire(s.Context(), rule, key); err != nil || d.Allowed != want {
 				t.Errorf("request %d: Acquire() = %+v, %v; want Allowed = %t", i+1, d, err, want)
 			}
 		}

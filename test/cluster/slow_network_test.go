@@ -91,7 +91,7 @@ func TestOwnerAndStandbyDecide(t *testing.T) {
 	}
 }
 
-// On a slow network the owner's answers come after the asker has given up. The asker repeats a
+// On a slow network the owner's answers come after the requester has given up. The requester repeats a
 // refund until an answer comes, and the refund must have one effect. If Refund returns an error,
 // the refund may be lost.
 func TestRefundOnSlowNetwork(t *testing.T) {
@@ -100,13 +100,13 @@ func TestRefundOnSlowNetwork(t *testing.T) {
 	for _, oneWay := range []time.Duration{5 * time.Millisecond, 15 * time.Millisecond, 30 * time.Millisecond} {
 		t.Run(oneWay.String(), func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				asker, owner := s.Replicas[0], s.Replicas[1]
+				requester, owner := s.Replicas[0], s.Replicas[1]
 				key := owner.KeyOf(rule, 0)
-				d := asker.MustTake(rule, key, 1)
+				d := requester.MustTake(rule, key, 1)
 				owner.MustTake(rule, key, 11)
 				time.Sleep(time.Second)
 				s.Net.SetLatency(oneWay)
-				err := asker.Refund(s.Context(), d.Receipt)
+				err := requester.Refund(s.Context(), d.Receipt)
 				s.Net.SetLatency(sim.Latency)
 				time.Sleep(3 * time.Second)
 				if charged := charged(s, loadRequest{rule, key}); charged != 11 && (err == nil || charged != 12) {
@@ -148,23 +148,23 @@ func TestOperationsWhileAnswersAreLate(t *testing.T) {
 	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
 		s.Start(1, asksOnly) // so it is no standby
 		s.Settle()
-		ctx, owner, asker := s.Context(), s.Replicas[0], s.Replicas[1]
+		ctx, owner, requester := s.Context(), s.Replicas[0], s.Replicas[1]
 		rule, paced := bucket.MustRule("api", "100/year"), bucket.MustRule("paced", "1 per 100ms")
 		key := owner.KeyOf(rule, 0)
-		receipt := asker.MustTake(rule, key, 10).Receipt
-		asker.MustTake(paced, owner.KeyOf(paced, 0), 1)
+		receipt := requester.MustTake(rule, key, 10).Receipt
+		requester.MustTake(paced, owner.KeyOf(paced, 0), 1)
 		time.AfterFunc(20*time.Millisecond, func() { s.Net.SetLatency(sim.RequestTimeout * 7 / 10) })
-		if _, err := asker.Wait(ctx, paced, owner.KeyOf(paced, 0), 1); err != nil {
+		if _, err := requester.Wait(ctx, paced, owner.KeyOf(paced, 0), 1); err != nil {
 			s.Errorf("a turn that was given is lost: %v", err)
 		}
 		time.Sleep(4 * sim.RequestTimeout) // so that the request needn't wait behind another frame
-		d, err := asker.Settle(ctx, receipt, 30)
+		d, err := requester.Settle(ctx, receipt, 30)
 		if err != nil || !d.Degraded {
 			s.Errorf("Settle() = %+v, %v; want degraded", d, err)
 		}
 		s.Net.SetLatency(time.Millisecond)
 		time.Sleep(2 * time.Second)
-		asker.MustRefund(d.Receipt) // ignored after a degraded Settle
+		requester.MustRefund(d.Receipt) // ignored after a degraded Settle
 		if left := owner.Left(rule, key); left != 70 {
 			s.Errorf("%d tokens are left, want 70", left)
 		}

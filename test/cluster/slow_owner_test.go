@@ -40,12 +40,12 @@ func TestSlowOwnerThatEndsChargesOnce(t *testing.T) {
 		for delayName, slowDown := range delays {
 			t.Run(endName+"/"+delayName, func(t *testing.T) {
 				sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-					owner, askers := s.Replicas[3], slices.Clone(s.Replicas[:3])
+					owner, requesters := s.Replicas[3], slices.Clone(s.Replicas[:3])
 					bills := billsAt(s, owner)
 					slowDown(s, owner)
 					var requests sync.WaitGroup
 					for i, b := range slices.Repeat(bills, 2) {
-						requests.Go(func() { b.ask(askers[i%3], b) })
+						requests.Go(func() { b.ask(requesters[i%3], b) })
 						time.Sleep(150 * ms / time.Duration(len(bills)))
 					}
 					end(s, owner)
@@ -54,7 +54,7 @@ func TestSlowOwnerThatEndsChargesOnce(t *testing.T) {
 					time.Sleep(10 * time.Second)
 					var excess int64
 					for _, b := range bills {
-						charged := 100 - askers[0].Left(b.rule, b.key)
+						charged := 100 - requesters[0].Left(b.rule, b.key)
 						if charged < b.least.Load() || charged > 20 {
 							s.Errorf("%s: %d tokens are charged, want %d to %d", b.rule, charged, b.least.Load(), b.most.Load())
 						}

@@ -55,8 +55,8 @@ type splitCustomer struct {
 
 // openCharge is a charge of splitCost tokens that may still be lowered.
 type openCharge struct {
-	asker   *sim.Replica
-	receipt bucket.Receipt
+	requester *sim.Replica
+	receipt   bucket.Receipt
 }
 
 const splitCost = 10
@@ -104,8 +104,8 @@ func (r *randomSplit) play() {
 	}
 }
 
-func (r *randomSplit) countAt(asker *sim.Replica, c *splitCustomer) int64 {
-	return c.rule.Capacity() - asker.Left(c.rule, c.key)
+func (r *randomSplit) countAt(requester *sim.Replica, c *splitCustomer) int64 {
+	return c.rule.Capacity() - requester.Left(c.rule, c.key)
 }
 
 // serve lets each customer make a few calls, at any replica.
@@ -118,20 +118,20 @@ func (r *randomSplit) serve() {
 	time.Sleep(maxSaveDelay)
 }
 
-func (r *randomSplit) call(asker *sim.Replica, c *splitCustomer) {
+func (r *randomSplit) call(requester *sim.Replica, c *splitCustomer) {
 	switch {
 	case c.habit == "take", len(c.open) == 0, r.random.IntN(3) > 0:
-		c.used, c.open = c.used+splitCost, append(c.open, openCharge{asker, asker.MustTake(c.rule, c.key, splitCost).Receipt})
+		c.used, c.open = c.used+splitCost, append(c.open, openCharge{requester, requester.MustTake(c.rule, c.key, splitCost).Receipt})
 	case c.habit == "reset":
-		asker.MustReset(c.rule, c.key)
+		requester.MustReset(c.rule, c.key)
 		c.used, c.open = 0, nil
-	case c.habit == "settle" && slices.Contains(r.Replicas, c.open[0].asker):
-		if _, err := c.open[0].asker.Settle(r.Context(), c.open[0].receipt, 1); err != nil {
+	case c.habit == "settle" && slices.Contains(r.Replicas, c.open[0].requester):
+		if _, err := c.open[0].requester.Settle(r.Context(), c.open[0].receipt, 1); err != nil {
 			r.Fatal(err)
 		}
 		c.used, c.open = c.used-splitCost+1, c.open[1:]
 	default: // without a receipt, so also on the side that lacks the charge
-		if _, err := asker.Adjust(r.Context(), c.rule, c.key, -splitCost); err != nil {
+		if _, err := requester.Adjust(r.Context(), c.rule, c.key, -splitCost); err != nil {
 			r.Fatal(err)
 		}
 		c.used, c.open = c.used-splitCost, c.open[1:]

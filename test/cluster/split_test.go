@@ -253,11 +253,11 @@ func TestSplitInFullMemory(t *testing.T) {
 func TestPausedMachineUndoesNoSettlement(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		rules, paused, asker := summedRules(), s.Replicas[0], s.Replicas[1]
+		rules, paused, requester := summedRules(), s.Replicas[0], s.Replicas[1]
 		var receipts []bucket.Receipt
 		for _, rule := range rules {
 			for _, key := range keysOf(24) {
-				receipts = append(receipts, asker.MustTake(rule, key, 100).Receipt)
+				receipts = append(receipts, requester.MustTake(rule, key, 100).Receipt)
 			}
 		}
 		time.Sleep(time.Second)
@@ -265,7 +265,7 @@ func TestPausedMachineUndoesNoSettlement(t *testing.T) {
 		s.Net.Partition(sim.Hosts(s.Replicas[:1]), sim.Hosts(s.Replicas[1:]))
 		s.SettleWithin(time.Minute, s.Replicas[1:]...)
 		for _, receipt := range receipts {
-			if _, err := asker.Settle(s.Context(), receipt, 10); err != nil {
+			if _, err := requester.Settle(s.Context(), receipt, 10); err != nil {
 				s.Fatal(err)
 			}
 		}
@@ -324,15 +324,15 @@ func TestCostOfCrash(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		const keys = 300_000
 		rule := bucket.MustRule("quota", "1000/month calendar from 15")
-		var askers sync.WaitGroup
+		var requesters sync.WaitGroup
 		for some := range slices.Chunk(keysOf(keys), 1000) {
-			askers.Go(func() {
+			requesters.Go(func() {
 				for _, key := range some {
 					s.Replicas[0].MustTake(rule, key, 1)
 				}
 			})
 		}
-		askers.Wait()
+		requesters.Wait()
 		time.Sleep(time.Second)
 		totals := func() (memory, copied int64) {
 			for _, r := range s.Replicas {

@@ -30,7 +30,7 @@ func TestFloodChargesASharedKeyOnlyWhenAdmitted(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		stories := 0
 		for _, sharedLimit := range []string{"20/hour", "20/hour; slack 6"} {
-			for _, askers := range [][]*sim.Replica{s.Replicas[:1], s.Replicas} {
+			for _, requesters := range [][]*sim.Replica{s.Replicas[:1], s.Replicas} {
 				for _, usedBefore := range []int64{0, ownTokens} {
 					for _, isSharedFirst := range []bool{true, false} {
 						stories++
@@ -40,12 +40,12 @@ func TestFloodChargesASharedKeyOnlyWhenAdmitted(t *testing.T) {
 						if isSharedFirst {
 							flood = []loadRequest{office, greedy}
 						}
-						story := fmt.Sprintf("shared limit %q (first: %t), %d askers, %d tokens used before", sharedLimit, isSharedFirst, len(askers), usedBefore)
+						story := fmt.Sprintf("shared limit %q (first: %t), %d requesters, %d tokens used before", sharedLimit, isSharedFirst, len(requesters), usedBefore)
 						s.Replicas[1].MustTake(own, greedy.key, usedBefore)
 
 						var requests sync.WaitGroup
 						for i := range floodRequests {
-							requests.Go(func() { takeAll(s.Context(), askers[i%len(askers)], flood...) })
+							requests.Go(func() { takeAll(s.Context(), requesters[i%len(requesters)], flood...) })
 						}
 						for i := range politeRequests {
 							requests.Go(func() {
@@ -66,7 +66,7 @@ func TestFloodChargesASharedKeyOnlyWhenAdmitted(t *testing.T) {
 	})
 }
 
-// Every key has another owner than the asker. A key needs no peek if it has slack, if its rule
+// Every key has another owner than the requester. A key needs no peek if it has slack, if its rule
 // can't deny, or if it is the only one left.
 func TestRoundTripsForDifferentKeys(t *testing.T) {
 	const exact, slack, shadow = "100/hour", "100/hour; slack 30", "100/hour; mode shadow"

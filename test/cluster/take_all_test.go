@@ -113,24 +113,24 @@ func TestRetriesCostNoQuota(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				const customers = 12
 				quota, hourly := bucket.MustRule("quota", "1000/year"), bucket.MustRule("hourly", "5/hour")
-				askers, end := []*sim.Replica{s.Replicas[0], s.Replicas[1]}, time.Now().Add(8*time.Second)
+				requesters, end := []*sim.Replica{s.Replicas[0], s.Replicas[1]}, time.Now().Add(8*time.Second)
 				var retries sync.WaitGroup
 				for c := range customers {
 					retries.Go(func() {
 						for i, key := 0, fmt.Sprint("customer ", c); time.Now().Before(end); i++ {
-							takeAll(context.Background(), askers[i%2], loadRequest{quota, key}, loadRequest{hourly, key})
+							takeAll(context.Background(), requesters[i%2], loadRequest{quota, key}, loadRequest{hourly, key})
 							time.Sleep(100 * time.Millisecond)
 						}
 					})
 				}
 				time.Sleep(2 * time.Second)
 				var taken int64
-				for _, d := range slices.Concat(askers[0].Metrics().Decisions, askers[1].Metrics().Decisions) {
+				for _, d := range slices.Concat(requesters[0].Metrics().Decisions, requesters[1].Metrics().Decisions) {
 					if d.Rule == "quota" {
 						taken += d.Count
 					}
 				}
-				if taken > customers*(5+2) { // only the first refusal at each asker needs a refund
+				if taken > customers*(5+2) { // only the first refusal at each requester needs a refund
 					t.Errorf("the quota was charged %d times", taken)
 				}
 				happen(s)
@@ -155,11 +155,11 @@ func asksOnly(c *cluster.Config) { c.AskOnly = true }
 func TestSameKeyTwiceCostsNoQuota(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		asker, own, quota := s.Replicas[0], bucket.MustRule("own", "1/day"), bucket.MustRule("quota", "1000/year")
-		twice, paid := loadRequest{own, asker.KeyOf(own, 0)}, loadRequest{quota, s.Replicas[2].KeyOf(quota, 0)}
+		requester, own, quota := s.Replicas[0], bucket.MustRule("own", "1/day"), bucket.MustRule("quota", "1000/year")
+		twice, paid := loadRequest{own, requester.KeyOf(own, 0)}, loadRequest{quota, s.Replicas[2].KeyOf(quota, 0)}
 		s.Crash(s.Replicas[2])
 		for range 10 {
-			takeAll(s.Context(), asker, twice, twice, paid)
+			takeAll(s.Context(), requester, twice, twice, paid)
 		}
 		s.Settle()
 		time.Sleep(time.Second)

@@ -35,8 +35,8 @@ func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 				s.Kill(owner)
 				time.Sleep(10 * ms)
 				for i, key := range keys {
-					asker := s.Replicas[i%3]
-					if _, err := asker.Settle(s.Context(), asker.MustTake(rule, key, 10).Receipt, 3); err != nil {
+					requester := s.Replicas[i%3]
+					if _, err := requester.Settle(s.Context(), requester.MustTake(rule, key, 10).Receipt, 3); err != nil {
 						s.Fatal(err)
 					}
 				}
@@ -59,23 +59,23 @@ func TestDegradedRefundsSurviveAnyTakeover(t *testing.T) {
 func TestRefundAfterTwoTakeovers(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-		rule, asker := bucket.MustRule("quota", "100/year fixed"), s.Start(1, asksOnly)[0]
+		rule, requester := bucket.MustRule("quota", "100/year fixed"), s.Start(1, asksOnly)[0]
 		s.Settle()
 		killOwner := func() {
-			name := asker.Locate(rule, "key").Owner
+			name := requester.Locate(rule, "key").Owner
 			s.Kill(s.Replicas[slices.IndexFunc(s.Replicas, func(r *sim.Replica) bool { return r.Name() == name })])
 		}
 		killOwner()
-		d := asker.MustTake(rule, "key", 10)
+		d := requester.MustTake(rule, "key", 10)
 		time.Sleep(8 * time.Second)
-		asker.MustTake(rule, "key", 1) // pushes the old ID out of the copy
+		requester.MustTake(rule, "key", 1) // pushes the old ID out of the copy
 		time.Sleep(time.Second)
 		killOwner()
-		if _, err := asker.Settle(s.Context(), d.Receipt, 3); err != nil {
+		if _, err := requester.Settle(s.Context(), d.Receipt, 3); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(8 * time.Second)
-		if left, ignored := asker.Left(rule, "key"), allIgnoredRefunds(s); left != 96 || ignored != 0 {
+		if left, ignored := requester.Left(rule, "key"), allIgnoredRefunds(s); left != 96 || ignored != 0 {
 			s.Errorf("%d tokens are left, and %d count as ignored, want 96 and 0", left, ignored)
 		}
 	})

@@ -18,11 +18,11 @@ func TestRequestFollowsANewView(t *testing.T) {
 	sim.Long(t)
 	sim.RunReplicas(t, 6, func(s *sim.Cluster) {
 		rule := bucket.MustRule("used up", "1/day")
-		asker, owner, second := s.Replicas[0], s.Replicas[1], s.Replicas[2]
+		requester, owner, second := s.Replicas[0], s.Replicas[1], s.Replicas[2]
 		var keys []string
 		for i := range 600 {
 			key := fmt.Sprint(i)
-			l := asker.Locate(rule, key)
+			l := requester.Locate(rule, key)
 			if l.Owner == owner.Name() && l.Standby != second.Name() {
 				owner.MustTake(rule, key, 1)
 				keys = append(keys, key)
@@ -34,7 +34,7 @@ func TestRequestFollowsANewView(t *testing.T) {
 		var requests sync.WaitGroup
 		for _, key := range keys {
 			requests.Go(func() {
-				if d := asker.MustTake(rule, key, 1); d.Allowed {
+				if d := requester.MustTake(rule, key, 1); d.Allowed {
 					s.Errorf("the key %s has passed", key)
 				}
 			})
@@ -56,14 +56,14 @@ func TestStandbyIsFoundAfterManyJoins(t *testing.T) {
 		s.Crash(s.Replicas[3])
 		var passed atomic.Int64
 		var requests sync.WaitGroup
-		for fresh := range slices.Chunk(keys, 200) { // no asker has seen a denial of these
+		for fresh := range slices.Chunk(keys, 200) { // no requester has seen a denial of these
 			s.Start(1)
 			time.Sleep(200 * time.Millisecond)
-			askers := s.Ready()
+			requesters := s.Ready()
 			for _, key := range fresh {
-				asker := askers[s.Random.IntN(len(askers))]
+				requester := requesters[s.Random.IntN(len(requesters))]
 				requests.Go(func() {
-					if asker.MustTake(barredQuota, key, 1).Allowed {
+					if requester.MustTake(barredQuota, key, 1).Allowed {
 						passed.Add(1)
 					}
 				})

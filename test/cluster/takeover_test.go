@@ -126,16 +126,16 @@ func checkSlotStaysTaken(s *sim.Cluster, rival *sim.Replica, job loadRequest, ta
 	}
 }
 
-// checkTakenOver waits for the time of a takeover. Then each asker must get an owner's denial for
+// checkTakenOver waits for the time of a takeover. Then each requester must get an owner's denial for
 // each key.
-func checkTakenOver(s *sim.Cluster, askers []*sim.Replica, usedUp []loadRequest) {
+func checkTakenOver(s *sim.Cluster, requesters []*sim.Replica, usedUp []loadRequest) {
 	time.Sleep(maxTakeoverDelay)
 	var wg sync.WaitGroup
-	for _, asker := range askers {
+	for _, requester := range requesters {
 		for _, req := range usedUp {
 			wg.Go(func() {
-				if d := asker.MustTake(req.rule, req.key, 1); d.Allowed || d.Degraded {
-					s.Errorf("Take(%q) at %s = %+v, want denied by the owner", req.key, asker.Name(), d)
+				if d := requester.MustTake(req.rule, req.key, 1); d.Allowed || d.Degraded {
+					s.Errorf("Take(%q) at %s = %+v, want denied by the owner", req.key, requester.Name(), d)
 				}
 			})
 		}

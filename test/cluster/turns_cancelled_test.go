@@ -101,7 +101,7 @@ func TestImpatientCallersKeepTheProviderBusy(t *testing.T) {
 				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 					s.Net.SetLatency(latency)
 					rule := bucket.MustRule("provider", tt.limit)
-					key, askers := s.Replicas[0].KeyOf(rule, 0), s.Replicas[1:] // so all calls are equally late
+					key, requesters := s.Replicas[0].KeyOf(rule, 0), s.Replicas[1:] // so all calls are equally late
 					provider := &strictProvider{t: t, interval: time.Second / 10, burst: 1, jitter: time.Millisecond}
 					ctx, stop := context.WithCancel(s.Context())
 					var callers sync.WaitGroup
@@ -111,7 +111,7 @@ func TestImpatientCallersKeepTheProviderBusy(t *testing.T) {
 							for ctx.Err() == nil {
 								ctx, hangUp := context.WithCancel(ctx)
 								timer := time.AfterFunc(100*time.Millisecond+rand.N(7900*time.Millisecond), hangUp)
-								if d, err := tt.wait(askers[i%2], ctx, rule, key, 1); err == nil && d.Allowed {
+								if d, err := tt.wait(requesters[i%2], ctx, rule, key, 1); err == nil && d.Allowed {
 									provider.call(1)
 								}
 								timer.Stop()

@@ -13,16 +13,16 @@ import (
 // An owner lacks the time zone of one rule. The requests of other rules share a stream with it.
 func TestUnreadableRuleAffectsOnlyItsRequests(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		asker, owner := s.Replicas[0], s.Replicas[1]
+		requester, owner := s.Replicas[0], s.Replicas[1]
 		unreadable, other := bucket.MustRule("berlin", "1000/day calendar in Europe/Berlin"), bucket.MustRule("other", "1000/day")
 		compiled := opaque.Rule(unreadable).Compiled
 		compiled.Encoded = strings.Replace(compiled.Encoded, "Berlin", "Nobody", 1)
 		unreadableKey, otherKey := owner.KeyOf(unreadable, 0), owner.KeyOf(other, 0)
 		for range 50 {
-			if d := asker.MustTake(unreadable, unreadableKey, 1); !d.Degraded {
+			if d := requester.MustTake(unreadable, unreadableKey, 1); !d.Degraded {
 				s.Fatalf("Take(unreadable rule) = %+v, want degraded", d)
 			}
-			if d := asker.MustTake(other, otherKey, 1); d.Degraded {
+			if d := requester.MustTake(other, otherKey, 1); d.Degraded {
 				s.Fatalf("Take(other rule) = %+v, want the owner's decision", d)
 			}
 			time.Sleep(100 * time.Millisecond)

@@ -57,15 +57,15 @@ func TestWaitersGetEqualShares(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
 				rule := bucket.MustRule("provider", text)
-				owner, askers, began := s.Replicas[3], s.Replicas[:3:3], time.Now()
-				w := wait(s, rule, owner.KeyOf(rule, 0), askers, began.Add(20*time.Second))
+				owner, requesters, began := s.Replicas[3], s.Replicas[:3:3], time.Now()
+				w := wait(s, rule, owner.KeyOf(rule, 0), requesters, began.Add(20*time.Second))
 				time.Sleep(5 * time.Second)
 				s.Join()
 				time.Sleep(5 * time.Second)
 				s.Leave(owner)
 				w.Wait()
 				total := len(w.all())
-				for _, r := range askers {
+				for _, r := range requesters {
 					if n := len(w.turns[r]); n < total*30/100 || n > total*37/100 {
 						t.Errorf("%s had %d of %d turns", r.Name(), n, total)
 					}
@@ -222,13 +222,13 @@ func TestWaitersNoticeChanges(t *testing.T) {
 // The rule changes while the request is on the way to the owner.
 func TestChangeBeforeTheTurnIsKnown(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-		rule, asker := bucket.MustRule("provider", "1/minute"), s.Replicas[0]
+		rule, requester := bucket.MustRule("provider", "1/minute"), s.Replicas[0]
 		key := s.Replicas[1].KeyOf(rule, 0)
-		asker.MustTake(rule, key, 1)
+		requester.MustTake(rule, key, 1)
 		s.Net.SetLatency(5 * time.Millisecond)
-		time.AfterFunc(time.Millisecond, func() { _ = operator.Change(asker.Node, rule, "mode off") })
+		time.AfterFunc(time.Millisecond, func() { _ = operator.Change(requester.Node, rule, "mode off") })
 		began := time.Now()
-		if _, err := asker.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {
+		if _, err := requester.Wait(s.Context(), rule, key, 1); err != nil || time.Since(began) > time.Second {
 			t.Errorf("Wait() = %v after %v, want nil within 1s", err, time.Since(began))
 		}
 	})

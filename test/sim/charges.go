@@ -138,17 +138,17 @@ func (t *trial) chargedInVain(ch *charge) span {
 		return span{ch.from, forever} // its turn comes back only if nobody waits behind it
 	case !needsRefund:
 		return never
-	case ch.asker.life.to <= refunded:
+	case ch.requester.life.to <= refunded:
 		return span{ch.from, forever}
 	}
 	return span{ch.from, refunded}
 }
 
-// wasDeniedBefore reports whether the asker's last answer of the owner was a denial that still
+// wasDeniedBefore reports whether the requester's last answer of the owner was a denial that still
 // lasts. A repeated denial ends sooner than it says, by the round trip of the first one.
 func (h *history) wasDeniedBefore(c *call) bool {
 	for _, earlier := range slices.Backward(c.key.calls[:c.index]) {
-		if earlier.asker == c.asker && earlier.to <= c.from && earlier.isExact() {
+		if earlier.requester == c.requester && earlier.to <= c.from && earlier.isExact() {
 			return c.to-earlier.from < min(earlier.RetryAfter-h.setup.roundTrip(), time.Minute)
 		}
 	}

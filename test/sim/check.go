@@ -206,7 +206,7 @@ func (t *trial) checkTurn(c *call) {
 // checkFailsClosed checks that the policy Deny admits nothing. A worker has no buckets, so its
 // answers that take no time are those of the policy.
 func (t *trial) checkFailsClosed(c *call) {
-	isByPolicy := c.asker.role == worker && c.length() == 0
+	isByPolicy := c.requester.role == worker && c.length() == 0
 	if c.Allowed && isByPolicy && t.rule.FailurePolicy() == bucket.Deny {
 		t.violate(Over, c, "the failure policy is deny")
 	}

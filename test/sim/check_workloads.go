@@ -23,7 +23,7 @@ func checkSlots(t *trial) {
 // runningAt returns the other requests that hold a slot when a call returns.
 func (t *trial) runningAt(c *call) []*call {
 	return filter(t.calls, func(other *call) bool {
-		return other != c && other.held.from <= c.to && c.to < min(other.held.to, other.asker.staysUntil())
+		return other != c && other.held.from <= c.to && c.to < min(other.held.to, other.requester.staysUntil())
 	})
 }
 
@@ -31,7 +31,7 @@ func (t *trial) checkGrant(c *call) {
 	limit, _ := t.rule.Concurrent()
 	running := t.runningAt(c)
 	if c.Degraded {
-		running = filter(running, func(other *call) bool { return other.asker == c.asker })
+		running = filter(running, func(other *call) bool { return other.requester == c.requester })
 		if !slices.ContainsFunc(t.outages, (*outage).maySplit) {
 			replicas := t.upDuring(c.span)
 			limit = max(1, limit/int64(max(1, len(replicas))))
@@ -57,7 +57,7 @@ func (t *trial) checkNoSlot(c *call) {
 	mayHold := func(other *call) bool {
 		isDenied := other.method == acquireMethod && other.isExact() && !other.Allowed && !t.mayBeOvertaken(other)
 		holds := span{other.from, t.after(other, max(other.to, other.held.to), linger)}
-		return other != c && !isDenied && holds.overlaps(c.span) && (!c.Degraded || other.asker == c.asker)
+		return other != c && !isDenied && holds.overlaps(c.span) && (!c.Degraded || other.requester == c.requester)
 	}
 	if int64(len(filter(t.calls, mayHold))) < needed && !t.mayBeOvertaken(c) {
 		t.violate(Early, c, "fewer than %d requests may run or wait", needed)
@@ -68,7 +68,7 @@ func (t *trial) checkNoSlot(c *call) {
 // same replica. Those come first, even if they began to wait after the owner's answer had left.
 func (t *trial) mayBeOvertaken(c *call) bool {
 	return slices.ContainsFunc(t.calls, func(other *call) bool {
-		return other.method != acquireMethod && other.asker == c.asker && other.overlaps(c.span)
+		return other.method != acquireMethod && other.requester == c.requester && other.overlaps(c.span)
 	})
 }
 
@@ -96,13 +96,13 @@ func auditSlots(c *client) {
 
 // auditCalendar also checks that a calendar window ends at midnight, as long as all clocks agree.
 func auditCalendar(c *client) {
-	d := c.decide(peekMethod, c.asker.Peek, 1)
+	d := c.decide(peekMethod, c.requester.Peek, 1)
 	isRunning := d.Limit.Calendar && d.Remaining < d.Limit.Capacity()-1
 	if !isRunning || c.round.isSkewed {
 		return
 	}
 	const tolerance = 5 * time.Second // a copy may be in flight for so long
-	end := c.asker.Clock.Wall().Add(d.ResetAfter).UTC()
+	end := c.requester.Clock.Wall().Add(d.ResetAfter).UTC()
 	// Each transit makes a copy's window end later.
 	if late := end.Sub(end.Round(24 * time.Hour)); late < -tolerance || late > tolerance+c.round.longestTransit() {
 		c.round.violate(OffCalendar, "the window of %q ends at %v", c.key.limits, end)
@@ -120,7 +120,7 @@ func checkNewcomers(t *trial) {
 
 // auditLowerLimit checks a key, unless the replica with the new limit has ended too soon.
 func auditLowerLimit(c *client) {
-	if c.asker.InForce(c.key.rule, "") != c.key.rule {
+	if c.requester.InForce(c.key.rule, "") != c.key.rule {
 		peek(c)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 )
 
-// This file says which calls a single fault touches: those whose asker it hits, or the owner or the
+// This file says which calls a single fault touches: those whose requester it hits, or the owner or the
 // standby of their key.
 
 // trial is the check of one key.
@@ -55,7 +55,7 @@ func (t *trial) losesCopies(o *outage) bool {
 }
 
 func (x *exposure) touches(c *call) bool {
-	return (x.degrades() || x.isLink()) && (x.hitsAHolder || x.hitsProcess(c.asker))
+	return (x.degrades() || x.isLink()) && (x.hitsAHolder || x.hitsProcess(c.requester))
 }
 
 // hidesCounts reports whether an owner may lack earlier charges during the exposure.

@@ -44,7 +44,7 @@ func leaseForLong(c *client) { c.acquireLease(cluster.MaxLeaseTTL) }
 
 func (c *client) acquireLease(ttl time.Duration) (taken *call, lease cluster.Lease) {
 	taken = c.do(call{method: leaseMethod, cost: 1, timeout: c.timeout(), ttl: ttl}, func(ctx context.Context, made *call) {
-		lease, made.Decision, made.err = c.asker.AcquireLease(ctx, c.key.rule, c.key.name, ttl)
+		lease, made.Decision, made.err = c.requester.AcquireLease(ctx, c.key.rule, c.key.name, ttl)
 		made.timeout += c.timeout() // the slot becomes a lease even if the client has hung up
 	})
 	return taken, lease
@@ -52,10 +52,10 @@ func (c *client) acquireLease(ttl time.Duration) (taken *call, lease cluster.Lea
 
 func (c *client) changeLease(name string, taken *call, lease cluster.Lease, method leaseChange) {
 	if serving := c.round.serving(); len(serving) > 0 {
-		c.asker = serving[c.IntN(len(serving))]
+		c.requester = serving[c.IntN(len(serving))]
 	}
 	c.do(call{method: name, timeout: c.timeout(), lease: taken}, func(ctx context.Context, made *call) {
-		made.err = method(c.asker.Node, ctx, c.key.rule, c.key.name, lease)
+		made.err = method(c.requester.Node, ctx, c.key.rule, c.key.name, lease)
 	})
 }
 

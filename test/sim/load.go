@@ -72,13 +72,13 @@ type call struct {
 	ttl     time.Duration // of AcquireLease
 	other   *call         // of TakeAll: the same call, for its other key
 
-	key   *key
-	index int // in key.calls
-	asker *process
+	key       *key
+	index     int // in key.calls
+	requester *process
 	span
 	decided     span // the owner's decision lies in this time; for a request that has waited, its turn
 	hurried     bool // the client has hung up early, or would have
-	interrupted bool // the asker has ended or been paused meanwhile, so nobody saw the result
+	interrupted bool // the requester has ended or been paused meanwhile, so nobody saw the result
 	refused     bool // the request wasn't served, whatever Decision says about this key
 	bucket.Decision
 	err error
@@ -96,13 +96,13 @@ func (c *call) isExact() bool { return c.hasAnswer() && !c.Degraded && !c.BySlac
 // hasHadTurn reports whether the owner has admitted a call of Wait.
 func (c *call) hasHadTurn() bool { return c.method == waitMethod && c.isExact() && c.passed() }
 
-// isAtLeaver reports whether the asker's Close was about to end. Then the failure policy decides,
+// isAtLeaver reports whether the requester's Close was about to end. Then the failure policy decides,
 // and nobody reports that.
-func (c *call) isAtLeaver() bool { return c.asker.disconnected <= c.to }
+func (c *call) isAtLeaver() bool { return c.requester.disconnected <= c.to }
 
 func (c *call) String() string {
 	return fmt.Sprintf("%s of %d at %s %v (allowed %t, reason %v, remaining %d, retry after %v, degraded %t, by slack %t, hurried %t, error %v)",
-		c.method, c.cost, nameOf(c.asker.number), c.span, c.Allowed, c.Reason, c.Remaining, c.RetryAfter, c.Degraded, c.BySlack, c.hurried, c.err)
+		c.method, c.cost, nameOf(c.requester.number), c.span, c.Allowed, c.Reason, c.Remaining, c.RetryAfter, c.Degraded, c.BySlack, c.hurried, c.err)
 }
 
 // randomFor returns the source of a workload's keys and clients.
@@ -154,7 +154,7 @@ func (r *round) prepareKeys() {
 	serving := r.serving()
 	for _, k := range r.keys {
 		if k.workload.prepare != nil {
-			k.workload.prepare(&client{round: r, key: k, asker: k.ownerAmong(serving)})
+			k.workload.prepare(&client{round: r, key: k, requester: k.ownerAmong(serving)})
 		}
 	}
 	time.Sleep(2 * r.copyTime())
@@ -188,9 +188,9 @@ func (r *round) startLoad() (stop func()) {
 // client makes calls for one key, one after the other.
 type client struct {
 	*rand.Rand
-	round *round
-	key   *key
-	asker *process
+	round     *round
+	key       *key
+	requester *process
 }
 
 // run mostly stays with one replica, like a client with an open connection.
@@ -207,13 +207,13 @@ func (c *client) run(stopped *atomic.Bool) {
 			return
 		}
 		// A client that isn't drained sticks to a replica that is closing.
-		serves, _ := c.askerState()
-		if movesOn := serves && c.IntN(20) == 0 && c.asker.Ready(); movesOn || !serves {
+		serves, _ := c.requesterState()
+		if movesOn := serves && c.IntN(20) == 0 && c.requester.Ready(); movesOn || !serves {
 			serving := c.round.serving()
 			if len(serving) == 0 {
 				continue
 			}
-			c.asker = serving[c.IntN(len(serving))]
+			c.requester = serving[c.IntN(len(serving))]
 		}
 		w.ask(c)
 	}
@@ -221,24 +221,24 @@ func (c *client) run(stopped *atomic.Bool) {
 
 func (c *client) upTo(d time.Duration) time.Duration { return time.Duration(c.Int64N(int64(d))) }
 
-// askerState reports whether the asker receives requests, and how often it has been interrupted.
-func (c *client) askerState() (serves bool, interruptions int) {
-	if c.asker == nil {
+// requesterState reports whether the requester receives requests, and how often it has been interrupted.
+func (c *client) requesterState() (serves bool, interruptions int) {
+	if c.requester == nil {
 		return false, 0
 	}
 	c.round.change(func() {
-		serves, interruptions = c.round.takesRequests(c.asker), c.asker.pauses
-		if c.asker.state == ended {
+		serves, interruptions = c.round.takesRequests(c.requester), c.requester.pauses
+		if c.requester.state == ended {
 			interruptions++
 		}
 	})
 	return serves, interruptions
 }
 
-// do makes a call and records it. method fills in the result. If the asker no longer serves, do
+// do makes a call and records it. method fills in the result. If the requester no longer serves, do
 // makes no call, and returns one that didn't pass.
 func (c *client) do(want call, method func(ctx context.Context, made *call)) *call {
-	serves, interruptions := c.askerState()
+	serves, interruptions := c.requesterState()
 	if !serves {
 		return &call{interrupted: true}
 	}
@@ -256,8 +256,8 @@ func (c *client) do(want call, method func(ctx context.Context, made *call)) *ca
 		defer time.AfterFunc(after, cancel).Stop()
 		defer cancel()
 	}
-	pprof.SetGoroutineLabels(c.asker.labels) // for the goroutines that the call starts
-	made.asker, made.from = c.asker, c.round.now()
+	pprof.SetGoroutineLabels(c.requester.labels) // for the goroutines that the call starts
+	made.requester, made.from = c.requester, c.round.now()
 	method(ctx, made)
 	made.to = c.round.now()
 	pprof.SetGoroutineLabels(context.Background())
@@ -266,8 +266,8 @@ func (c *client) do(want call, method func(ctx context.Context, made *call)) *ca
 	if made.method == waitMethod {
 		made.decided.from = max(made.from, made.to-2*c.timeout()) // the answer comes, and the block is checked
 	}
-	_, now := c.askerState()
-	isEndedByClose := errors.Is(made.err, bucket.ErrClosed) && c.round.isClosing(c.asker)
+	_, now := c.requesterState()
+	isEndedByClose := errors.Is(made.err, bucket.ErrClosed) && c.round.isClosing(c.requester)
 	made.interrupted = now != interruptions || isEndedByClose
 	c.key.add(made)
 	return made
@@ -286,7 +286,7 @@ func (c *client) decide(name string, method func(context.Context, *bucket.Rule, 
 	})
 }
 
-func (c *client) take(cost int64) *call { return c.decide(takeMethod, c.asker.Take, cost) }
+func (c *client) take(cost int64) *call { return c.decide(takeMethod, c.requester.Take, cost) }
 
 // change makes a call that returns no decision.
 func (c *client) change(name string, tokens int64, method func(ctx context.Context) error) *call {

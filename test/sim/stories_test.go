@@ -107,7 +107,7 @@ func TestRegressions(t *testing.T) {
 		"a snapshot from before a correction of the clocks ended windows early": sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Idle: true},
 			sim.Event{Kind: "clocks corrected", By: -3 * time.Hour},
 			sim.Event{At: 10 * ms, Kind: "kill all"}),
-		"a leaver gave slots to a member that an asker didn't know yet": {Seed: 50, Setup: sim.Setup{Replicas: 5}, Bursts: []sim.Burst{{
+		"a leaver gave slots to a member that a requester didn't know yet": {Seed: 50, Setup: sim.Setup{Replicas: 5}, Bursts: []sim.Burst{{
 			{Kind: "change limit", Nodes: []int{5}},
 			{At: 344 * ms, Kind: "leave", Nodes: []int{4}},
 			{At: 363 * ms, Kind: "join", Nodes: []int{7}},
@@ -137,7 +137,7 @@ func TestRegressions(t *testing.T) {
 			sim.Event{At: 4500 * ms, Kind: "kill and restart", Nodes: []int{3}, For: 600 * ms}),
 		"calls of a storage that hung piled up": sim.Story(sim.Setup{Replicas: 2, Disks: "shared", Light: true},
 			sim.Event{Kind: "hanging storage", For: 60_000 * ms}),
-		"after a split, askers turned from a displaced owner to a second one": {Seed: 57435, Setup: sim.Setup{Replicas: 6, MemoryMiB: 4, Light: true}, Bursts: []sim.Burst{{
+		"after a split, requesters turned from a displaced owner to a second one": {Seed: 57435, Setup: sim.Setup{Replicas: 6, MemoryMiB: 4, Light: true}, Bursts: []sim.Burst{{
 			{Kind: "leave", Nodes: []int{4}},
 			{At: 89 * ms, Kind: "kill", Nodes: []int{2}},
 			{At: 521 * ms, Kind: "join", Nodes: []int{7, 8}},

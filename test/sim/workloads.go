@@ -183,13 +183,13 @@ func use(tokens int64) func(*client) { return func(c *client) { c.take(tokens) }
 // block blocks a key under a quota. To the checker, that is a charge of all tokens.
 func block(c *client) {
 	c.change("Block", c.key.limit().Capacity(), func(ctx context.Context) error {
-		return c.asker.Block(ctx, c.key.rule, c.key.name, 24*time.Hour)
+		return c.requester.Block(ctx, c.key.rule, c.key.name, 24*time.Hour)
 	})
 }
 
 func takeOne(c *client)  { c.take(1) }
 func takeMany(c *client) { c.take(1 + c.Int64N(500)) }
-func peek(c *client)     { c.decide(peekMethod, c.asker.Peek, 1) }
+func peek(c *client)     { c.decide(peekMethod, c.requester.Peek, 1) }
 
 // takeInARow uses up a replica's allowance before any report is answered.
 func takeInARow(c *client) {
@@ -202,7 +202,7 @@ func takeInARow(c *client) {
 
 // askForOne asks for one token, by one of the methods that can do that.
 func askForOne(c *client) {
-	takeAtMost := func(c *client) { c.decide("TakeAtMost", c.asker.TakeAtMost, 1) }
+	takeAtMost := func(c *client) { c.decide("TakeAtMost", c.requester.TakeAtMost, 1) }
 	[]func(*client){takeOne, takeAtMost, peek, waitForOne}[c.IntN(4)](c)
 }
 
@@ -211,7 +211,7 @@ func waitForOne(c *client) {
 	c.do(call{method: waitMethod, cost: 1, tokens: 1, timeout: deadline + 2*c.timeout()}, func(ctx context.Context, made *call) {
 		ctx, cancel := context.WithTimeout(ctx, deadline)
 		defer cancel()
-		made.Decision, made.err = c.asker.Wait(ctx, c.key.rule, c.key.name, 1)
+		made.Decision, made.err = c.requester.Wait(ctx, c.key.rule, c.key.name, 1)
 		if errors.Is(made.err, context.DeadlineExceeded) && made.RetryAfter > 0 {
 			made.err = nil // a denial: the turn would come too late
 		}
@@ -228,11 +228,11 @@ func takeAll(c *client) {
 	// It may peek at the keys, charge them one after the other, and refund.
 	made := c.do(call{method: takeAllMethod, cost: 1, tokens: 1, timeout: 4 * c.timeout(), other: other}, func(ctx context.Context, made *call) {
 		var all bucket.Decisions
-		all, made.err = c.asker.TakeAll(ctx, charges)
+		all, made.err = c.requester.TakeAll(ctx, charges)
 		copy(decisions, all)
 		made.Decision, made.refused = decisions[0], made.err != nil || !decisions.Allowed()
 	})
-	if made.asker == nil {
+	if made.requester == nil {
 		return
 	}
 	made.refused = made.refused && !made.interrupted
@@ -257,7 +257,7 @@ func takeAndSettle(c *client, estimate int64, after time.Duration) {
 		cost = min(cost, estimate) // a log can't have a debt
 	}
 	c.do(call{method: settleMethod, tokens: cost - estimate, timeout: c.timeout(), settles: taken}, func(ctx context.Context, made *call) {
-		made.Decision, made.err = c.asker.Settle(ctx, taken.Receipt, cost)
+		made.Decision, made.err = c.requester.Settle(ctx, taken.Receipt, cost)
 	})
 }
 
@@ -265,7 +265,7 @@ func takeAndSettle(c *client, estimate int64, after time.Duration) {
 func blockAndReset(c *client) {
 	block(c)
 	c.take(1)
-	c.change(resetMethod, 0, func(ctx context.Context) error { return c.asker.Reset(ctx, c.key.rule, c.key.name) })
+	c.change(resetMethod, 0, func(ctx context.Context) error { return c.requester.Reset(ctx, c.key.rule, c.key.name) })
 	time.Sleep(promise.DenialTTL + c.timeout())
 	c.take(5)
 }
@@ -273,7 +273,7 @@ func blockAndReset(c *client) {
 // takeForNewKey asks for a key that nobody has used.
 func takeForNewKey(c *client) {
 	c.do(call{method: "Take of a new key", timeout: c.timeout()}, func(ctx context.Context, made *call) {
-		made.Decision, made.err = c.asker.Take(ctx, c.key.rule, fmt.Sprint(c.Uint64()), 1)
+		made.Decision, made.err = c.requester.Take(ctx, c.key.rule, fmt.Sprint(c.Uint64()), 1)
 	})
 }
 
@@ -282,8 +282,8 @@ func runFor(longest time.Duration) func(*client) {
 	return func(c *client) {
 		// Jobs run on workers, if there are any.
 		serving := filter(c.round.serving(), func(p *process) bool { return p.role == worker })
-		if len(serving) > 0 && !slices.Contains(serving, c.asker) && c.IntN(4) == 0 {
-			c.asker = serving[c.IntN(len(serving))]
+		if len(serving) > 0 && !slices.Contains(serving, c.requester) && c.IntN(4) == 0 {
+			c.requester = serving[c.IntN(len(serving))]
 		}
 		made, release := acquire(c, []time.Duration{0, longest}[c.IntN(2)])
 		defer release()
@@ -303,12 +303,12 @@ func acquire(c *client, wait time.Duration) (_ *call, release func()) {
 	}
 	return c.do(want, func(ctx context.Context, made *call) {
 		if wait == 0 {
-			release, made.Decision, made.err = c.asker.Acquire(ctx, c.key.rule, c.key.name)
+			release, made.Decision, made.err = c.requester.Acquire(ctx, c.key.rule, c.key.name)
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
-		release, _, made.err = c.asker.AcquireWait(ctx, c.key.rule, c.key.name)
+		release, _, made.err = c.requester.AcquireWait(ctx, c.key.rule, c.key.name)
 		made.Allowed = made.err == nil
 		if errors.Is(made.err, context.DeadlineExceeded) {
 			made.err = nil // all slots stayed in use

@@ -20,12 +20,12 @@ func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 	for range 20 { // the scheduler decides where the copy falls
 		synctest.Test(t, func(t *testing.T) {
 			g := newGroup(t, 2)
-			owner, asker := g.all[0], g.all[1]
+			owner, requester := g.all[0], g.all[1]
 			requests := map[string]*transport.Exchange{}
 			for i := 0; len(requests) < 2000; i++ {
 				if key := fmt.Sprint(i); g.owner(key) == owner {
 					r := store.Request{Rule: twentyPerDay, Digest: digestOf(key), Tokens: 1}
-					requests[key] = &transport.Exchange{Request: r, ID: g.nextID(asker)}
+					requests[key] = &transport.Exchange{Request: r, ID: g.nextID(requester)}
 				}
 			}
 			time.Sleep(time.Second) // now the first change starts a copy at once
@@ -36,13 +36,13 @@ func TestCopyDuringRequestsNamesItsCharges(t *testing.T) {
 			time.Sleep(partition.CopyInterval / 2)
 			g.crash(owner)
 			for _, ex := range requests {
-				asker.RecordCharge(&ex.Request, ex.ID, 1, g.now())
+				requester.RecordCharge(&ex.Request, ex.ID, 1, g.now())
 			}
 			g.spread()
 			g.settle()
 
 			for key := range requests {
-				if used := usedOf(asker, key); used != 1 {
+				if used := usedOf(requester, key); used != 1 {
 					t.Fatalf("key %s: %d tokens are charged, want 1", key, used)
 				}
 			}
@@ -58,12 +58,12 @@ func TestWholeCopyNamesItsCharges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newGroup(t, 2)
-				owner, asker := g.owner("key"), g.standby("key")
+				owner, requester := g.owner("key"), g.standby("key")
 				r := store.Request{Rule: rule, Digest: digestOf("key"), Tokens: 1}
 				var ids []transport.ID
 				ask := func(requests int) {
 					for range requests {
-						id := g.nextID(asker)
+						id := g.nextID(requester)
 						ids = append(ids, id)
 						owner.DecideForPeer(&transport.Exchange{Request: r, ID: id}, g.now())
 					}
@@ -78,7 +78,7 @@ func TestWholeCopyNamesItsCharges(t *testing.T) {
 				time.Sleep(untilCrash)
 				g.crash(owner)
 				for _, id := range ids {
-					asker.RecordCharge(&r, id, 1, g.now())
+					requester.RecordCharge(&r, id, 1, g.now())
 				}
 				g.spread()
 				g.settle()

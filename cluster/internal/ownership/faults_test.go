@@ -25,7 +25,7 @@ func (g *group) takeByCopy(standby *member, rule *limit.Rule, key string, n int)
 		var v store.Verdict
 		r := store.Request{Rule: rule, Digest: digestOf(key), Tokens: 1}
 		if !standby.DecideByCopy(&r, g.nextID(standby), g.now(), &v) {
-			// The copy is closed while a report is written. An asker would try again, too.
+			// The copy is closed while a report is written. A requester would try again, too.
 			time.Sleep(time.Microsecond)
 			standby.DecideByCopy(&r, g.nextID(standby), g.now(), &v)
 		}
@@ -36,9 +36,9 @@ func (g *group) takeByCopy(standby *member, rule *limit.Rule, key string, n int)
 	return allowed
 }
 
-func (g *group) nextID(asker *member) transport.ID {
-	asker.counter++
-	return transport.ID{Asker: uint64(asker.Self), First: 99, Counter: asker.counter}
+func (g *group) nextID(requester *member) transport.ID {
+	requester.counter++
+	return transport.ID{Requester: uint64(requester.Self), First: 99, Counter: requester.counter}
 }
 
 // standby returns the standby of a key.
@@ -55,7 +55,7 @@ func usedOf(m *member, key string) int64 {
 	return (int64(v.RetryAfter) + perToken - 1) / perToken
 }
 
-// The asker and the standby have both admitted a request that the owner has admitted, too. All
+// The requester and the standby have both admitted a request that the owner has admitted, too. All
 // report it, and the owner charges it once.
 func TestOneChargeForEachRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestOneChargeForEachRequest(t *testing.T) {
 	})
 }
 
-// An asker has recorded a charge, and is the owner meanwhile. The standby reports the same request.
+// A requester has recorded a charge, and is the owner meanwhile. The standby reports the same request.
 func TestOneChargeByANewOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2)

@@ -55,7 +55,7 @@ func inAllRoles(t *testing.T) *Ownership {
 	}
 	setView([]replica.Incarnation{1}, 1, 0, 1, 0)
 	setView([]replica.Incarnation{1, 2}, 1, 0, 2, 1)
-	o.RecordCharge(requestIn(1), transport.ID{Asker: 1, First: 2, Counter: 1}, 1, fuzzTime)
+	o.RecordCharge(requestIn(1), transport.ID{Requester: 1, First: 2, Counter: 1}, 1, fuzzTime)
 	o.appendDue(nil, 2, 2)
 	for i, want := range []partition.Role{partition.Owner, partition.Holding, partition.Sending, partition.Claiming} {
 		if got := o.table.Status(i).Role; got != want {
@@ -78,8 +78,8 @@ func FuzzOwnershipMessages(f *testing.F) {
 		other := store.New(store.Config{})
 		other.DecideFromCopy(&store.Request{Rule: r.Rule, Digest: r.Digest, Tokens: 3}, 1, new(store.Verdict))
 		position, buckets := &pb.Position{Version: &pb.Version{Counter: 9, Incarnation: 2}, Seq: 1}, other.AppendCopy(nil, int(i), 1)
-		entry := &reports.Entry{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Deltas: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.RequestCharge{{ID: transport.ID{Asker: 2, First: 1, Counter: 1}, Tokens: 2}}}
-		entry.Refused = []reports.Refund{{RequestCharge: reports.RequestCharge{ID: transport.ID{Asker: 2, First: 3, Counter: 1}, Tokens: 1}}}
+		entry := &reports.Entry{Rule: r.Rule, Digest: r.Digest, Tokens: 2, Deltas: make([]limit.State, len(r.Rule.Parts)), Charges: []reports.RequestCharge{{ID: transport.ID{Requester: 2, First: 1, Counter: 1}, Tokens: 2}}}
+		entry.Refused = []reports.Refund{{RequestCharge: reports.RequestCharge{ID: transport.ID{Requester: 2, First: 3, Counter: 1}, Tokens: 1}}}
 		full := &pb.PartitionMessage{
 			Partition: i, Owner: 2, Version: position.Version,
 			Copy:     &pb.Copy{Position: position, Whole: true, LastReports: map[uint64]uint64{1: 1}, Buckets: buckets},

@@ -88,15 +88,15 @@ func TestBusyCluster(t *testing.T) {
 			g.running.Go(func() { g.churn(rand.New(rand.NewPCG(seed, 1)), 8) })
 			var used [50]int64
 			for range 3000 {
-				i, asker, n := random.IntN(len(used)), g.any(random), 1+random.Int64N(3)
+				i, requester, n := random.IntN(len(used)), g.any(random), 1+random.Int64N(3)
 				switch key := fmt.Sprint(i); {
 				case random.IntN(100) == 0:
-					g.do(asker, thousand, key, store.Reset, 0)
+					g.do(requester, thousand, key, store.Reset, 0)
 					used[i] = 0
 				case used[i] > n && random.IntN(4) == 0:
-					g.do(asker, thousand, key, store.Settle, n)
+					g.do(requester, thousand, key, store.Settle, n)
 					used[i] -= n
-				case g.take(asker, thousand, key, n):
+				case g.take(requester, thousand, key, n):
 					used[i] += n
 				}
 				time.Sleep(time.Millisecond)
@@ -146,7 +146,7 @@ func TestSlowCalls(t *testing.T) {
 	})
 }
 
-// TestSilentReplicas cuts links for up to half a second. Owners, standbys and askers admit
+// TestSilentReplicas cuts links for up to half a second. Owners, standbys and requesters admit
 // requests, and each admission must be charged exactly once.
 func TestSilentReplicas(t *testing.T) {
 	for seed := range uint64(*seeds) {
@@ -167,8 +167,8 @@ func TestSilentReplicas(t *testing.T) {
 			})
 			var used [50]int64
 			for range 5000 {
-				i, asker := random.IntN(len(used)), g.any(random)
-				g.admit(random, asker, thousand, fmt.Sprint(i))
+				i, requester := random.IntN(len(used)), g.any(random)
+				g.admit(random, requester, thousand, fmt.Sprint(i))
 				used[i]++
 				time.Sleep(time.Millisecond)
 			}

@@ -45,7 +45,7 @@ type member struct {
 	*Ownership
 	name    string
 	answers transport.AnswerCache
-	counter uint64 // of request ids; an owner remembers the last 2048 answers to each asker
+	counter uint64 // of request ids; an owner remembers the last 2048 answers to each requester
 	leaving bool
 	gone    clock.Instant // the time of its end; 0 if it lives
 	stop    context.CancelFunc
@@ -314,77 +314,77 @@ func (g *group) owner(key string) *member {
 	return nil
 }
 
-// ask has a request of asker decided by the owner, as package cluster does. The result is
+// ask has a request of requester decided by the owner, as package cluster does. The result is
 // false if no owner is found within the time.
-func (g *group) ask(asker *member, r *store.Request, v *store.Verdict) bool {
+func (g *group) ask(requester *member, r *store.Request, v *store.Verdict) bool {
 	partition := r.Digest.Partition()
 	for end := g.now().Add(10 * time.Second); g.now() < end; time.Sleep(time.Millisecond) {
-		if living := g.living(); !slices.Contains(living, asker) { // has left meanwhile
-			asker = living[0]
+		if living := g.living(); !slices.Contains(living, requester) { // has left meanwhile
+			requester = living[0]
 		}
-		arrival := asker.PartitionArrived()
-		if asker.Store.Decide(r, g.now(), v) {
+		arrival := requester.PartitionArrived()
+		if requester.Store.Decide(r, g.now(), v) {
 			return true
 		}
-		owner := asker.Owner(partition)
+		owner := requester.Owner(partition)
 		switch {
 		case owner == 0:
-		case owner == asker.Self:
+		case owner == requester.Self:
 			idle.WaitAtMost(context.Background(), arrival, 10*time.Millisecond)
-		case g.silentSince(asker.Self, owner) != 0: // until the next view
+		case g.silentSince(requester.Self, owner) != 0: // until the next view
 		case g.find(owner).Store.Decide(r, g.now(), v):
 			return true
 		default:
-			asker.Redirect(partition, g.find(owner).Owner(partition))
+			requester.Redirect(partition, g.find(owner).Owner(partition))
 		}
 	}
 	return false
 }
 
-// admit has a request of one token admitted by the owner, the standby or the asker itself. Some
+// admit has a request of one token admitted by the owner, the standby or the requester itself. Some
 // answers are lost.
-func (g *group) admit(random *rand.Rand, asker *member, rule *limit.Rule, key string) {
+func (g *group) admit(random *rand.Rand, requester *member, rule *limit.Rule, key string) {
 	r := store.Request{Rule: rule, Digest: digestOf(key), Tokens: 1}
-	partition, id := r.Digest.Partition(), g.nextID(asker)
+	partition, id := r.Digest.Partition(), g.nextID(requester)
 	decide := func(m *member) bool {
-		if g.silentSince(asker.Self, m.Self) != 0 {
+		if g.silentSince(requester.Self, m.Self) != 0 {
 			return false
 		}
 		var v store.Verdict
 		if _, known := m.answers.Find(id); known {
 			return true
 		}
-		if !m.Store.Decide(&r, g.now(), &v) && (m.Self != asker.Standby(partition) || !m.DecideByCopy(&r, id, g.now(), &v)) {
+		if !m.Store.Decide(&r, g.now(), &v) && (m.Self != requester.Standby(partition) || !m.DecideByCopy(&r, id, g.now(), &v)) {
 			return false
 		}
 		m.answers.Remember(id, partition, 1, &v, g.now())
-		return m == asker || random.IntN(10) > 0
+		return m == requester || random.IntN(10) > 0
 	}
-	for _, to := range []replica.Incarnation{asker.Owner(partition), asker.Standby(partition)} {
+	for _, to := range []replica.Incarnation{requester.Owner(partition), requester.Standby(partition)} {
 		if to != 0 && decide(g.find(to)) {
 			return
 		}
 	}
-	asker.RecordCharge(&r, id, r.Tokens, g.now())
+	requester.RecordCharge(&r, id, r.Tokens, g.now())
 }
 
 // take charges tokens to a key through the given replica, and reports whether the request was
 // allowed.
-func (g *group) take(asker *member, rule *limit.Rule, key string, tokens int64) bool {
+func (g *group) take(requester *member, rule *limit.Rule, key string, tokens int64) bool {
 	g.t.Helper()
 	var v store.Verdict
-	if !g.ask(asker, &store.Request{Rule: rule, Digest: digestOf(key), Tokens: tokens}, &v) {
+	if !g.ask(requester, &store.Request{Rule: rule, Digest: digestOf(key), Tokens: tokens}, &v) {
 		g.t.Fatalf("no owner decides %q: %s", key, g.describe(digestOf(key).Partition()))
 	}
 	return v.Allowed
 }
 
 // do has an operation done by the owner.
-func (g *group) do(asker *member, rule *limit.Rule, key string, op store.Op, tokens int64) {
+func (g *group) do(requester *member, rule *limit.Rule, key string, op store.Op, tokens int64) {
 	g.t.Helper()
 	var v store.Verdict
 	r := store.Request{Rule: rule, Digest: digestOf(key), Op: op, Receipt: limit.Receipt{Tokens: tokens}}
-	if !g.ask(asker, &r, &v) {
+	if !g.ask(requester, &r, &v) {
 		g.t.Fatalf("no owner decides %q: %s", key, g.describe(digestOf(key).Partition()))
 	}
 }

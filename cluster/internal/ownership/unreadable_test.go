@@ -358,7 +358,7 @@ func (x *trial) checkRequests() {
 	owner := x.owner(x.keys[victim])
 	if x.inAnswers {
 		for counter, want := range map[uint64]bool{1: true, 2: false, 3: true} {
-			if _, known := owner.Answers.Find(transport.ID{Asker: stranger, Counter: counter}); known != want {
+			if _, known := owner.Answers.Find(transport.ID{Requester: stranger, Counter: counter}); known != want {
 				x.t.Errorf("Find(answer %d) = %t, want %t", counter, known, want)
 			}
 		}

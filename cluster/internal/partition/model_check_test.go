@@ -156,7 +156,7 @@ func (s *state) checkCharged() error {
 		return fmt.Errorf("the consumption is %d, and the charges are %d", b.used, sum)
 	case slices.Contains(running.kinds, refund) && !slices.Contains(running.moves, crash) && b.used != s.consumed:
 		return fmt.Errorf("the consumption is %d, and should be %d after the refund", b.used, s.consumed)
-	case b.used > s.consumed+s.ticks+2*count8(s.doubtful) && !s.gaveBack(), // by the owner, the standby and the asker
+	case b.used > s.consumed+s.ticks+2*count8(s.doubtful) && !s.gaveBack(), // by the owner, the standby and the requester
 		b.used < s.consumed-s.ticks*(replicas-1)-count8(s.lost) && !s.gaveBack(): // each reporter leaves out what has come back
 		return fmt.Errorf("the consumption is %d, and should be %d", b.used, s.consumed)
 	case standby.role == other && (standby.bucket.used < b.used || standby.bucket.used > b.used+s.ticks): // a copy ages on the way

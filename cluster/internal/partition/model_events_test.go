@@ -28,7 +28,7 @@ const (
 	split // the owner is cut off, and the others believe that it has crashed
 )
 
-// phase is the progress of an operation at the asker.
+// phase is the progress of an operation at the requester.
 type phase int8
 
 const (
@@ -135,8 +135,8 @@ func (s state) giveUp(visit visit, x int) {
 		if s.decideAlone(replicas-1, x) {
 			s.answerYes(x, replicas-1)
 		}
-		s.replicas[replicas-1].answers[x] = known // no other replica has asked the asker
-		visit(at(replicas-1, "decides as the asker", x), s)
+		s.replicas[replicas-1].answers[x] = known // no other replica has asked the requester
+		visit(at(replicas-1, "decides as the requester", x), s)
 	}
 }
 
@@ -299,7 +299,7 @@ func (s *state) prune() {
 	}
 }
 
-// waits reports whether the asker still waits for an answer.
+// waits reports whether the requester still waits for an answer.
 func (s *state) waits(x int) bool { return s.phase[x] == askedOwner || s.phase[x] == askedStandby }
 
 // owner returns the first owner, or -1.

@@ -22,7 +22,7 @@ type scenario struct {
 	burst  int8
 	ticks  int8   // the number of tokens that may come back
 	moves  []move // of the partition, in this order, at any time
-	cut    bool   // the asker can't reach the first owner, but the standby can
+	cut    bool   // the requester can't reach the first owner, but the standby can
 	silent bool   // any replica may answer too late
 	forget bool   // an owner may forget its answers after the requests have expired
 }

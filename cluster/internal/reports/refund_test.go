@@ -11,7 +11,7 @@ import (
 func TestRefundIsMadeOnceHoweverLateItsReport(t *testing.T) {
 	for _, between := range []uint64{0, 100, 10_000} {
 		var answers transport.AnswerCache
-		id := func(counter uint64) transport.ID { return transport.ID{Asker: 1, First: 2, Counter: counter} }
+		id := func(counter uint64) transport.ID { return transport.ID{Requester: 1, First: 2, Counter: counter} }
 		answers.Remember(id(1), 0, -5, &store.Verdict{Allowed: true, Charged: -5}, 1)
 		for i := range between {
 			answers.Remember(id(2+i), 0, 1, &store.Verdict{Allowed: true, Charged: 1}, 1)
@@ -27,7 +27,7 @@ func TestRefundIsMadeOnceHoweverLateItsReport(t *testing.T) {
 func TestMissedRefundsAreMadeInAnyOrder(t *testing.T) {
 	var answers transport.AnswerCache
 	for _, i := range rand.Perm(10_000) {
-		attempt := transport.ID{Asker: 1, First: 3, Counter: uint64(i + 1)}
+		attempt := transport.ID{Requester: 1, First: 3, Counter: uint64(i + 1)}
 		refund := Refund{RequestCharge: RequestCharge{Tokens: 5}, HasReceipt: true, Attempt: attempt}
 		if charge, _ := refund.Redeem(&answers, 0, 1); charge.Tokens != 5 {
 			t.Fatalf("Redeem(refund %d) = %d tokens, want 5", i, charge.Tokens)

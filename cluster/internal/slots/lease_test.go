@@ -198,12 +198,12 @@ func TestChangesWithoutTheOwnerReachTheNextOne(t *testing.T) {
 			r.must(r.lease(1, 1, time.Hour))
 			time.Sleep(time.Second)
 			r.silent.Store(replica.Incarnation(1), true)
-			asker := r.tables[3]
-			if err := asker.EndLease(r.Context(), key1, 1, time.Hour); !errors.Is(err, bucket.ErrNoOwner) {
+			requester := r.tables[3]
+			if err := requester.EndLease(r.Context(), key1, 1, time.Hour); !errors.Is(err, bucket.ErrNoOwner) {
 				t.Errorf("EndLease(silent owner) = %v, want %v", err, bucket.ErrNoOwner)
 			}
 			for number := range uint64(3) {
-				slot, _ := asker.AcquireShare(key1, 2)
+				slot, _ := requester.AcquireShare(key1, 2)
 				if got, want := slot != nil, number < 2; got != want {
 					t.Fatalf("lease %d: AcquireShare(2) granted = %t, want %t", number, got, want)
 				}
@@ -215,9 +215,9 @@ func TestChangesWithoutTheOwnerReachTheNextOne(t *testing.T) {
 			r.crash(next, 0)
 			r.expectTaken(2, "after the takeover")
 			time.Sleep(2 * renewalInterval)
-			asker.mu.Lock()
-			defer asker.mu.Unlock()
-			if n := asker.leases.unconfirmed; n != 0 {
+			requester.mu.Lock()
+			defer requester.mu.Unlock()
+			if n := requester.leases.unconfirmed; n != 0 {
 				t.Errorf("with owner %d, %d changes stay unconfirmed, want 0", next, n)
 			}
 		})
@@ -225,24 +225,24 @@ func TestChangesWithoutTheOwnerReachTheNextOne(t *testing.T) {
 }
 
 func TestLeasesAreBounded(t *testing.T) {
-	for _, asker := range []replica.Incarnation{1, 2} {
+	for _, requester := range []replica.Incarnation{1, 2} {
 		simulate(t, 2, func(r *replicas) {
 			for number := range uint64(maxLeases) {
-				r.must(r.lease(asker, number, time.Hour))
+				r.must(r.lease(requester, number, time.Hour))
 			}
-			if err := r.lease(asker, maxLeases, time.Hour); !errors.Is(err, bucket.ErrNoMemory) {
+			if err := r.lease(requester, maxLeases, time.Hour); !errors.Is(err, bucket.ErrNoMemory) {
 				t.Errorf("Lease(full owner) = %v, want %v", err, bucket.ErrNoMemory)
 			}
-			if err := r.tables[asker].RenewLease(r.Context(), key1, plenty, time.Hour); !errors.Is(err, bucket.ErrNoMemory) {
+			if err := r.tables[requester].RenewLease(r.Context(), key1, plenty, time.Hour); !errors.Is(err, bucket.ErrNoMemory) {
 				t.Errorf("RenewLease(lapsed lease, full owner) = %v, want %v", err, bucket.ErrNoMemory)
 			}
-			r.must(r.tables[asker].RenewLease(r.Context(), key1, 0, time.Hour))
+			r.must(r.tables[requester].RenewLease(r.Context(), key1, 0, time.Hour))
 			r.expectTaken(maxLeases, "when the owner is full")
 			for number := range uint64(3 * maxLeases) {
-				r.must(r.tables[asker].EndLease(r.Context(), key1, number, time.Hour))
+				r.must(r.tables[requester].EndLease(r.Context(), key1, number, time.Hour))
 			}
 			r.expectTaken(0, "after all ends")
-			r.must(r.lease(asker, plenty, time.Hour))
+			r.must(r.lease(requester, plenty, time.Hour))
 			r.tables[1].mu.Lock()
 			defer r.tables[1].mu.Unlock()
 			if n := r.tables[1].leases.ended.total; n != maxLeases {

@@ -407,7 +407,7 @@ func TestMalformedMessages(t *testing.T) {
 }
 
 // Only the silence of others is a failure.
-func TestAskerThatWasPausedWaitsAgain(t *testing.T) {
+func TestRequesterThatWasPausedWaitsAgain(t *testing.T) {
 	for pause, wantAnswer := range map[time.Duration]bool{0: false, 2 * timeout: true} {
 		simulate(t, 2, func(r *replicas) {
 			r.silent.Store(replica.Incarnation(2), true)

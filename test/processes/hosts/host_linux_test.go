@@ -44,7 +44,7 @@ func (h *host) launch() {
 	p.Process, err = child.StartWith(context.Background(), h.name, child.Options{Program: h.program, Prefix: []string{"ip", "netns", "exec", h.ns}, Stderr: log})
 	l.check(err)
 	h.process = p
-	l.logEvent(fmt.Sprintf("%s starts as asker %d", h.name, len(l.past)))
+	l.logEvent(fmt.Sprintf("%s starts as requester %d", h.name, len(l.past)))
 	l.past = append(l.past, p)
 }
 

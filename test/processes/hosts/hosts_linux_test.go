@@ -119,7 +119,7 @@ func (l *testbed) readRun(since time.Duration) judge.Run {
 		l.check(err)
 		for _, r := range requests {
 			if r.From >= since {
-				r.Asker = i
+				r.Requester = i
 				run.Requests = append(run.Requests, r)
 			}
 		}

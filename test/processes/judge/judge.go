@@ -42,11 +42,11 @@ func (s Span) touches(o Span) bool { return s.From <= o.To && o.From <= s.To }
 
 // Request is a call of Take for one token.
 type Request struct {
-	Span     // from the call to the answer
-	Key      int
-	Outcome  Outcome
-	Degraded bool
-	Asker    int // a number for reports
+	Span      // from the call to the answer
+	Key       int
+	Outcome   Outcome
+	Degraded  bool
+	Requester int // a number for reports
 }
 
 // Fault is a situation that the test caused. It lasts until all replicas have settled again.
@@ -150,11 +150,11 @@ func (v *Verdict) judgeTime(k key) {
 	}
 }
 
-// report adds a violation, with the answers that the askers got in a span.
+// report adds a violation, with the answers that the requesters got in a span.
 func (v *Verdict) report(k key, s Span, format string, args ...any) {
 	counts := map[string]int{}
 	for _, r := range k.where(func(r Request) bool { return r.touches(s) }) {
-		kind := fmt.Sprintf("%v at asker %d", r.Outcome, r.Asker)
+		kind := fmt.Sprintf("%v at requester %d", r.Outcome, r.Requester)
 		if r.Degraded {
 			kind += " (degraded)"
 		}
