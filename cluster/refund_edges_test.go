@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // edgeWindow is the period of the windows that the test under the real clock charges.
@@ -17,6 +18,7 @@ const edgeWindow = 150 * time.Millisecond
 // Under the real clock a request and its answer take time, and a window can end meanwhile. The
 // smaller limit of the day is the one that the answers describe.
 func TestRefundsAtTheEdgesOfRealWindows(t *testing.T) {
+	size.Long(t)
 	t.Parallel()
 	first := startReplica(t)
 	nodes := []*cluster.Node{first, startReplica(t, first.Status().Address)}

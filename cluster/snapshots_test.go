@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // startSaving starts a standalone replica that saves to the directory.
@@ -48,6 +49,7 @@ func TestSnapshotsHaveNoKeys(t *testing.T) {
 
 // Under these settings the snapshots are useless. Start fails, and harms nothing.
 func TestChangedSettingsResetNoQuota(t *testing.T) {
+	size.Long(t)
 	const bind = "127.0.0.1:0"
 	dir, rule, other := t.TempDir(), bucket.MustRule("quota", "10/720h fixed"), []byte("4be1c07a92d35f68")
 	n := startSaving(t, Config{}, dir)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // These tests send refusals through other layers of middleware.
@@ -52,6 +53,7 @@ var lengthLayers = map[string]func(http.ResponseWriter, *http.Request, http.Hand
 }
 
 func TestRefusalArrivesWhole(t *testing.T) {
+	size.Long(t)
 	own := func(w http.ResponseWriter, _ *http.Request, why httpmw.Refusal) { fmt.Fprint(w, why.Decision.Limit) }
 	for name, layer := range lengthLayers {
 		for body, responses := range map[string]httpmw.Responses{"default": {}, "own": {Refused: own}} {

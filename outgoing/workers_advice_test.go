@@ -159,6 +159,7 @@ func TestHandlersPassABacklog(t *testing.T) {
 // The jobs use up their part of a quota. In the last hour of the day, their calls wait for midnight and
 // hold their slots meanwhile. Handlers are served only if the jobs leave them a slot.
 func TestJobsLeaveHandlersASlot(t *testing.T) {
+	sim.Long(t)
 	const limits = "5/second burst 1; 1000/day calendar"
 	for name, start := range map[string]func(q *jobQueue, node *cluster.Node, jobs int){
 		"Workers":    func(q *jobQueue, node *cluster.Node, jobs int) { q.start(jobs, requeueing(q, node)) },
@@ -195,6 +196,7 @@ func TestJobsLeaveHandlersASlot(t *testing.T) {
 // Three syncs need minutes, and have one each time. They resume and requeue themselves, so they use no
 // attempt.
 func TestLongJobResumes(t *testing.T) {
+	sim.Long(t)
 	for _, limits := range []string{"20/second burst 1", "2/second burst 1", "300/minute fixed"} {
 		t.Run(limits, func(t *testing.T) {
 			withQueue(t, limits, func(q *jobQueue, node *cluster.Node) {

@@ -40,6 +40,7 @@ func workThrough(jobs int64, workers int, do func(worker int) error) (unsent int
 
 // Workers send the whole backlog, each job once, as fast as the limit allows.
 func TestWorkersSendTheirBacklog(t *testing.T) {
+	sim.Long(t)
 	const jobs = 300
 	steady := bucket.MustRule("provider", "1/second burst 1")
 	overHTTP := func(rule *bucket.Rule, change func(*outgoing.Transport)) recipe {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // repeat returns n lines, in which each # stands for the number of the line, and each ADDRESS for
@@ -103,6 +104,7 @@ func allocatedBy(t *testing.T, job func() error) float64 {
 }
 
 func TestMemoryGrowsWithTheFile(t *testing.T) {
+	size.Long(t)
 	for name, file := range largeFiles {
 		for job := range fileJobs {
 			small, large := allocatedBy(t, prepareJob(t, job, file(100))), allocatedBy(t, prepareJob(t, job, file(1000)))

@@ -33,6 +33,7 @@ func TestEarlyRequestsWait(t *testing.T) {
 
 // This sidecar waits for a replica to ask, which never comes.
 func TestNothingIsDecidedBeforeReady(t *testing.T) {
+	sim.Long(t)
 	for name, value := range map[string]string{"CLUSTER": "test", "BIND": "127.0.0.1:0", "SEEDS": "127.0.0.1:1", "ASK_ONLY": "true"} {
 		t.Setenv("SHOAL_"+name, value)
 	}

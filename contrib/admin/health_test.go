@@ -17,6 +17,7 @@ const healthy, degraded, failing = "<h2>Healthy</h2>", "<h2>Degraded</h2>", "<h2
 const healthyIfStopped = "<h2>Healthy, if the lost members have stopped</h2>"
 
 func TestSurvivedCrashIsHistory(t *testing.T) {
+	sim.Long(t)
 	for name, end := range map[string]func(*sim.Cluster, *sim.Replica){"kill": (*sim.Cluster).Kill, "power loss": (*sim.Cluster).Crash} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {

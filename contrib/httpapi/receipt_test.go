@@ -90,6 +90,7 @@ func onEachRoute(t *testing.T, limits string, story func(rule *bucket.Rule, take
 }
 
 func TestSettleAtAnyReplica(t *testing.T) {
+	sim.Long(t)
 	for _, limits := range []string{"1000/day", "1000/day fixed", "1000/day sliding", `"a; b" = 1000/month calendar in Asia/Tokyo; penalty 5/hour`} {
 		onEachRoute(t, limits, func(_ *bucket.Rule, taker, settler account) {
 			receipt := taker.take(500)
@@ -103,6 +104,7 @@ func TestSettleAtAnyReplica(t *testing.T) {
 }
 
 func TestRefundFreesNothingInALaterWindow(t *testing.T) {
+	sim.Long(t)
 	for _, limits := range []string{"1000/second fixed", "1000/second fixed aligned"} {
 		onEachRoute(t, limits, func(_ *bucket.Rule, taker, settler account) {
 			receipt := taker.take(900)
@@ -116,6 +118,7 @@ func TestRefundFreesNothingInALaterWindow(t *testing.T) {
 
 // The receipt keeps the date of its charge to a few milliseconds.
 func TestRefundsAroundTheEndOfAWindow(t *testing.T) {
+	sim.Long(t)
 	onEachRoute(t, "1000/second fixed aligned", func(_ *bucket.Rule, taker, settler account) {
 		const margin = 20 * time.Millisecond
 		end := time.Now().Truncate(time.Second).Add(2 * time.Second)
@@ -130,6 +133,7 @@ func TestRefundsAroundTheEndOfAWindow(t *testing.T) {
 }
 
 func TestSettleAcrossTheKillSwitch(t *testing.T) {
+	sim.Long(t)
 	onEachRoute(t, "10000/day fixed", func(_ *bucket.Rule, taker, settler account) {
 		cheap, dear := taker.take(500), taker.take(500)
 		taker.change(nil, "mode off")
@@ -144,6 +148,7 @@ func TestSettleAcrossTheKillSwitch(t *testing.T) {
 
 // Under the lower limit, the true cost would be a debt of 49 seconds.
 func TestSettleUnderTheAdmittingLimit(t *testing.T) {
+	sim.Long(t)
 	onEachRoute(t, "1000/second", func(rule *bucket.Rule, taker, settler account) {
 		receipt := taker.take(1)
 		taker.change(rule, "10/second")

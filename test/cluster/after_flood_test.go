@@ -134,6 +134,7 @@ func TestResetAndOverrideWorkAfterAFlood(t *testing.T) {
 // The keys fit into three replicas, but not into two. While one is away, new keys use up their shared
 // logs. After its return, no new key is denied.
 func TestNewKeysPassWhenAReplicaIsBack(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		s.Start(3, withMemory(smallMemory))
 		s.Settle()

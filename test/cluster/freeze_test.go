@@ -168,6 +168,7 @@ func (p meshProxy) Dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 func TestOpenPortHidesNoCrash(t *testing.T) {
+	sim.Long(t)
 	for name, afterKill := range map[string]func(*sim.Cluster, *sim.Replica){
 		"a proxy accepts": func(*sim.Cluster, *sim.Replica) {},
 		"another cluster has the address": func(s *sim.Cluster, owner *sim.Replica) {

@@ -66,6 +66,7 @@ func wantLogsOf(s *sim.Cluster, keys []string, tokens int64) {
 
 // Customers who use little of a large limit take little memory.
 func TestManyCustomersFitALongLog(t *testing.T) {
+	sim.Long(t)
 	sim.Run(t, func(s *sim.Cluster) {
 		keys, memory := logCustomers()
 		r := s.Start(1, memory)[0]

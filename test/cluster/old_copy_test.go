@@ -12,6 +12,7 @@ import (
 // A standby that receives nothing from the owner doesn't know that it was replaced. When the owner
 // crashes, it and its substitute ask each other.
 func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
+	sim.Long(t)
 	for requester, name := range []string{"the replaced standby asks", "its substitute asks"} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {

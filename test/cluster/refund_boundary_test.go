@@ -11,6 +11,7 @@ import (
 // A replica doesn't know when exactly the owner has charged its request. Wherever in a window that
 // was, the refund must count for that window: a key gets as much as if the owner had asked itself.
 func TestForwardedRefundStaysInItsWindow(t *testing.T) {
+	sim.Long(t)
 	const distance = 20 * time.Millisecond
 	for _, text := range []string{
 		"100/minute fixed", "100/minute fixed aligned", "100/minute sliding", "100/minute sliding aligned",

@@ -233,6 +233,7 @@ func TestJoinersWaitForASlowCluster(t *testing.T) {
 // A frozen seed accepts the joiner's connection, and never answers. The others are too young to
 // vouch for the cluster, but they name that seed as a member.
 func TestJoinerDoesNotWaitForASeedThatIsAMember(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		old := s.Others()
 		for _, r := range old {

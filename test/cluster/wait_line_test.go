@@ -28,6 +28,7 @@ func withLine(t *testing.T, text string, f func(s *sim.Cluster, rule *bucket.Rul
 
 // Where a caller runs doesn't decide whether it gets a turn.
 func TestLineSharesTurnsAmongReplicas(t *testing.T) {
+	sim.Long(t)
 	for text, longestWait := range map[string]time.Duration{
 		"18/second burst 1; 100 per 20s sliding": 20 * time.Second,
 		"18/second burst 1; 100 per 20s fixed":   20 * time.Second,
@@ -125,6 +126,7 @@ func TestShortDeadlinesBehindACallerThatNeverFits(t *testing.T) {
 
 // The line moves by one place per round trip, which is too slow for a crowd with a deadline.
 func TestCrowdPassesFasterThanTheLineMoves(t *testing.T) {
+	sim.Long(t)
 	for text, tt := range map[string]struct {
 		calls          int
 		block, timeout time.Duration
@@ -149,6 +151,7 @@ func TestCrowdPassesFasterThanTheLineMoves(t *testing.T) {
 
 // Under overload, admitted calls have time for their work, and the metrics count each call once.
 func TestOverloadOfWaitingCalls(t *testing.T) {
+	sim.Long(t)
 	for _, text := range []string{"20/second", "20/second; low priority 20%", "20/second log", "20/second leaky burst 100"} {
 		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
@@ -202,6 +205,7 @@ func TestLineReachesTheRateDespiteADistantReplica(t *testing.T) {
 }
 
 func TestLineReachesTheRateDespiteACutLink(t *testing.T) {
+	sim.Long(t)
 	withLine(t, "50/second burst 2; low priority 20%", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 		w := startWorkers(s, s.Replicas[1], 6, rule, key, 1)
 		defer w.stop()
@@ -246,6 +250,7 @@ func TestLineSurvivesItsReplicas(t *testing.T) {
 
 // Everybody in line notices a change within about a second, however slowly the line moves.
 func TestLineNoticesOverrides(t *testing.T) {
+	sim.Long(t)
 	for _, change := range []string{"1000/hour log", "mode off"} {
 		t.Run(change, func(t *testing.T) {
 			withLine(t, "1/hour log", func(s *sim.Cluster, rule *bucket.Rule, key string) {

@@ -71,12 +71,10 @@ var clients = []client{
 // Whichever way a service charges, an operator can suspend a rule safely. Nobody is held back
 // meanwhile, and afterwards nobody is worse off than if the rule had been enforced throughout.
 func TestOperatorLeavesNothingBehind(t *testing.T) {
+	sim.Long(t)
 	for _, method := range chargeMethods() {
-		for i, rule := range suspendedRules {
+		for _, rule := range suspendedRules {
 			t.Run(method.name+"/"+rule.name, func(t *testing.T) {
-				if i > 0 {
-					sim.Long(t)
-				}
 				sim.Run(t, func(c *sim.Cluster) {
 					enforced := startStory(c, method, rule, action{})
 					var suspended []*story

@@ -47,6 +47,7 @@ func TestRealClock(t *testing.T) {
 }
 
 func TestTickingClock(t *testing.T) {
+	size.Long(t)
 	watchdog := startWatchdog(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := sim.New(t)
@@ -56,7 +57,7 @@ func TestTickingClock(t *testing.T) {
 			return s.Start(1, func(c *cluster.Config) { c.TopKeys = 5 })[0].Node
 		}, watchdog)
 		l.rest = 50 * time.Millisecond
-		l.run(size.Of[int64](6000, 60_000, 1_000_000))
+		l.run(size.Of[int64](60_000, 60_000, 1_000_000))
 	})
 }
 

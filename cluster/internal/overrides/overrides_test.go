@@ -117,6 +117,7 @@ func TestTableOfOverridesIsBounded(t *testing.T) {
 }
 
 func TestOverridesOfKeysLeaveRoom(t *testing.T) {
+	size.Long(t)
 	r := newTable()
 	addForKey := func(i int) error {
 		_, err := r.Add(&pb.Override{Rule: []byte("api"), Key: fmt.Append(nil, i), Until: r.now.Add(time.Hour).UnixNano()}, nil)

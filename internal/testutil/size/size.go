@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// Long marks a test that takes more than about a second.
+// Long marks a test that takes more than about half a second.
 func Long(t *testing.T) {
 	t.Helper()
 	if !hasLongTag && !isSelected() {
