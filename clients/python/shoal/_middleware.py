@@ -2,17 +2,11 @@
 
 import time
 from collections.abc import Mapping, Sequence
-from typing import ClassVar, Generic, TypeVar
 
-from ._core.client import Client
 from ._errors import Denied, Unreachable, log
 from ._fields import Charge
 from ._wire.reply import Reply
 
-App = TypeVar("App")
-C = TypeVar("C", bound=Client)
-TakeOf = TypeVar("TakeOf")
-SlotOf = TypeVar("SlotOf")
 Charges = Charge | Sequence[Charge] | None
 
 DECISION = "shoal.decision"  # the key in a request's scope or environ
@@ -32,30 +26,13 @@ def empty_reply() -> Reply:
     return {"call": 0, "status": 200, "headers": {}, "answer": {}}
 
 
-class BaseMiddleware(Generic[App, C, TakeOf, SlotOf]):
-    _client_class: type[C]
-    _requirement: ClassVar[str]  # for the error about another client
+class OutageLog:
+    """Warns that requests pass without limits, at most once a minute."""
 
-    def __init__(
-        self,
-        app: App,
-        shoal: C,
-        *,
-        take: TakeOf | None = None,
-        slot: SlotOf | None = None,
-        fail_open: bool = False,
-    ) -> None:
-        if not isinstance(shoal, self._client_class):
-            raise TypeError(f"{self._requirement}, not {shoal!r}")
-        self._app = app
-        self._shoal = shoal
-        self._take = take
-        self._slot = slot
-        self._fail_open = fail_open
+    def __init__(self) -> None:
         self._next_warning = 0.0
 
-    def _note_outage(self, error: Unreachable) -> None:
-        """Warn that requests pass without limits, at most once a minute."""
+    def note(self, error: Unreachable) -> None:
         if time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + 60
             log.warning("serving requests without limits: %s", error)

@@ -13,8 +13,8 @@ from ._fields import SlotRequest
 from ._middleware import (
     DECISION,
     DENIAL_BODY,
-    BaseMiddleware,
     Charges,
+    OutageLog,
     denial_headers,
     empty_reply,
     list_of,
@@ -27,15 +27,12 @@ Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
-_App = Callable[[Scope, Receive, Send], Awaitable[None]]
-_TakeOf = Callable[[Scope], Charges | Awaitable[Charges]]
-_SlotOf = Callable[[Scope], SlotRequest | Awaitable[SlotRequest | None] | None]
 
 _WATCH_DELAY = 0.05  # most requests are admitted sooner, and need no task that watches their caller
 _CALLER_HAS_LEFT = 499  # the status that nginx logs for it
 
 
-class Middleware(BaseMiddleware[_App, AsyncShoal, _TakeOf, _SlotOf]):
+class Middleware:
     """Limits the HTTP requests of an application, and answers a denial with 429.
 
     take and slot get a request's scope, and may be async. take returns its charge or a list of
@@ -48,8 +45,23 @@ class Middleware(BaseMiddleware[_App, AsyncShoal, _TakeOf, _SlotOf]):
     With fail_open, requests pass at once while the sidecar is Unreachable, with an empty decision.
     """
 
-    _client_class = AsyncShoal
-    _requirement = "ASGI middleware needs an AsyncShoal"
+    def __init__(
+        self,
+        app: Callable[[Scope, Receive, Send], Awaitable[None]],
+        shoal: AsyncShoal,
+        *,
+        take: Callable[[Scope], Charges | Awaitable[Charges]] | None = None,
+        slot: Callable[[Scope], SlotRequest | Awaitable[SlotRequest | None] | None] | None = None,
+        fail_open: bool = False,
+    ) -> None:
+        if not isinstance(shoal, AsyncShoal):
+            raise TypeError(f"ASGI middleware needs an AsyncShoal, not {shoal!r}")
+        self._app = app
+        self._shoal = shoal
+        self._take = take
+        self._slot = slot
+        self._fail_open = fail_open
+        self._outages = OutageLog()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -83,7 +95,7 @@ class Middleware(BaseMiddleware[_App, AsyncShoal, _TakeOf, _SlotOf]):
         except Unreachable as error:
             if not self._fail_open:
                 raise
-            self._note_outage(error)
+            self._outages.note(error)
             scope.setdefault(DECISION, AsyncDecision(self._shoal, [], empty_reply()))
 
 

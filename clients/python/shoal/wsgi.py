@@ -11,8 +11,8 @@ from ._fields import SlotRequest
 from ._middleware import (
     DECISION,
     DENIAL_BODY,
-    BaseMiddleware,
     Charges,
+    OutageLog,
     denial_headers,
     empty_reply,
     list_of,
@@ -20,11 +20,8 @@ from ._middleware import (
 
 __all__ = ["Middleware", "too_many_requests"]
 
-_TakeOf = Callable[[WSGIEnvironment], Charges]
-_SlotOf = Callable[[WSGIEnvironment], SlotRequest | None]
 
-
-class Middleware(BaseMiddleware[WSGIApplication, Shoal, _TakeOf, _SlotOf]):
+class Middleware:
     """Limits the requests of an application, and answers a denial with 429.
 
     take and slot get a request's environ. take returns its charge or a list of charges, and slot
@@ -35,8 +32,23 @@ class Middleware(BaseMiddleware[WSGIApplication, Shoal, _TakeOf, _SlotOf]):
     With fail_open, requests pass at once while the sidecar is Unreachable, with an empty decision.
     """
 
-    _client_class = Shoal
-    _requirement = "WSGI middleware needs a Shoal"
+    def __init__(
+        self,
+        app: WSGIApplication,
+        shoal: Shoal,
+        *,
+        take: Callable[[WSGIEnvironment], Charges] | None = None,
+        slot: Callable[[WSGIEnvironment], SlotRequest | None] | None = None,
+        fail_open: bool = False,
+    ) -> None:
+        if not isinstance(shoal, Shoal):
+            raise TypeError(f"WSGI middleware needs a Shoal, not {shoal!r}")
+        self._app = app
+        self._shoal = shoal
+        self._take = take
+        self._slot = slot
+        self._fail_open = fail_open
+        self._outages = OutageLog()
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         headers: list[tuple[str, str]] = []
@@ -68,7 +80,7 @@ class Middleware(BaseMiddleware[WSGIApplication, Shoal, _TakeOf, _SlotOf]):
         except Unreachable as error:
             if not self._fail_open:
                 raise
-            self._note_outage(error)
+            self._outages.note(error)
             environ.setdefault(DECISION, Decision(self._shoal, [], empty_reply()))
         return False
 
