@@ -183,7 +183,7 @@ func TestMisspelledVariables(t *testing.T) {
 func TestUnknownVariables(t *testing.T) {
 	for variable, warns := range map[string]bool{
 		"SHOAL_SEED=" + envSecret: true, "SHOAL_BIND_PORT=7946": true, "SHOAL_NAME_FILE=name": true,
-		"SHOAL_SEEDS=a": false, "SHOALS=1": false,
+		"SHOAL_SEEDS=a": false, "SHOALS=1": false, "SHOAL_URL=http://shoal:7480": false,
 		"SHOAL_PORT=tcp://10.0.0.1:80": false, "SHOAL_SERVICE_HOST=10.0.0.1": false, "SHOAL_SERVICE_PORT=80": false,
 		"SHOAL_SERVICE_PORT_HTTP=80": false, "SHOAL_PORT_80_TCP=tcp://10.0.0.1:80": false, "SHOAL_PORT_80_TCP_PROTO=tcp": false,
 		"SHOAL_DEMO_PORT=udp://[fd00::1]:53": false, "SHOAL_DEMO_PEERS_PORT_7946_UDP_ADDR=10.0.0.1": false,
