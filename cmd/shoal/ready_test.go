@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -51,8 +52,12 @@ func TestNothingIsDecidedBeforeReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Body.Close()
-	if body, _ := io.ReadAll(w.Body); w.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), notReadyMessage) {
-		t.Errorf("response before joining = %d %s, want 503 with %q", w.StatusCode, body, notReadyMessage)
+	var problem struct{ Type, Detail string }
+	if err := json.NewDecoder(w.Body).Decode(&problem); err != nil {
+		t.Fatal(err)
+	}
+	if w.StatusCode != http.StatusServiceUnavailable || problem.Type != "urn:shoal:absent" || problem.Detail != notReadyMessage {
+		t.Errorf("response before joining = %d %+v, want 503 with the type urn:shoal:absent and %q", w.StatusCode, problem, notReadyMessage)
 	}
 
 	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))
