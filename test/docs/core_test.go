@@ -12,7 +12,7 @@ import (
 func TestBackgroundListsAllGoroutines(t *testing.T) {
 	files := readFiles(t, `^(cluster|transport)/.*\.go$`)
 	list, _, _ := strings.Cut(files["cluster/background.go"], "\nfunc ")
-	start := regexp.MustCompile(`\b(?:Go|run|background|tryBackground|alwaysBackground|start|forEachParallel)\((?:[\w.]+, )?("[^"]+")`)
+	start := regexp.MustCompile(`\b(?:Go|TryGo|run|background|tryBackground|alwaysBackground|start|forEachParallel)\((?:[\w.]+, )?("[^"]+")`)
 	started := map[string]bool{}
 	for file, text := range files {
 		if strings.HasSuffix(file, "_test.go") {
