@@ -12,7 +12,7 @@ import (
 // a reader who follows two guides would serve the operators' pages to the clients.
 func TestDocsAvoidTheDefaultMux(t *testing.T) {
 	usesDefaultMux := regexp.MustCompile(`\bhttp\.Handle(Func)?\(|\bhttp\.(ListenAnd)?Serve(TLS)?\(.*, nil\)`)
-	for file, text := range readFiles(t, `\.md$|/example\w*_test\.go$|^cmd/hello/main\.go$`) {
+	for file, text := range readFiles(t, `\.md$|`+exampleFiles) {
 		if call := usesDefaultMux.FindString(text); call != "" {
 			t.Errorf("%s: %s uses http.DefaultServeMux, want a mux of its own", file, call)
 		}
