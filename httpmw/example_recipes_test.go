@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -132,6 +133,32 @@ func Example_freeErrors() {
 	// Output: 200 500 500 500 500 429 used: 1
 }
 
+// The first lines of the README: a replica joins the others, and limits one route.
+func Example_cluster() {
+	run := func(ctx context.Context, secret []byte, search http.Handler) error {
+		mux := http.NewServeMux()
+		node, err := cluster.Start(ctx, cluster.Config{
+			Bind:    ":7946",                       // replicas talk on this port
+			Seeds:   []string{"api.internal:7946"}, // a DNS name of all replicas
+			Cluster: "api/production",
+			Secret:  secret,
+		})
+		if err != nil {
+			return err
+		}
+		defer node.Close() // hands this replica's counts to the others
+		if err := node.WaitReady(ctx); err != nil {
+			return err
+		}
+
+		limits := httpmw.New(node, httpmw.ClientIP())
+		mux.Handle("GET /search", limits.Rule("search", "10/second; 10000/day calendar").Wrap(search))
+
+		return http.ListenAndServe(":8080", mux)
+	}
+	fmt.Println(run(context.Background(), []byte(os.Getenv("SECRET")), http.NotFoundHandler()))
+}
+
 // The recipes of the README.
 func Example_recipes() {
 	ctx := context.Background()
@@ -141,33 +168,17 @@ func Example_recipes() {
 	}
 	defer node.Close()
 	mux := http.NewServeMux()
-	search := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})
-	export, upload := search, search
-	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(403) })
+	export := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})
+	upload := export
 
-	// Count by the client's address, behind one proxy that appends to X-Forwarded-For.
-	limits := httpmw.New(node, httpmw.TrustHops(1))
-
-	// Count by a hash of the API key instead. A request without the header gets 400.
-	// Your authentication must run first, or each invented API key gets its own limit.
-	// All routes with the limit named "api" share the tokens. With chi: router.With(api.Wrap).Get(...)
-	byAPIKey := httpmw.Hashed(httpmw.Header("X-API-Key"))
-	api := limits.Rule("api", "10/second; 10000/day calendar", byAPIKey)
-	mux.Handle("GET /search", api.Wrap(search))
-
-	// This route has an additional limit.
-	mux.Handle("POST /import", api.Rule("import", "5/hour", byAPIKey).Wrap(upload))
+	// Count by API key. Authenticate first, or each invented key gets its own limit.
+	limits := httpmw.New(node, httpmw.Hashed(httpmw.Header("X-API-Key")))
+	mux.Handle("POST /import", limits.Rule("import", "5/hour").Wrap(upload))
 
 	// At most 2 exports run at a time, for all clients together.
 	mux.Handle("GET /export", limits.Rule("export", "2 concurrent", httpmw.Const("all")).Wrap(export))
 
-	// Only failed logins count. A login in progress counts until it succeeds.
-	// If your login sends another status for a wrong password, add it, or no guess counts.
-	// With "policy deny", logins are refused if the replicas that count them don't answer.
-	failures := limits.Rule("login", "5/minute; policy deny", httpmw.OnlyStatus(400, 401, 403, 422))
-	mux.Handle("POST /login", failures.Wrap(login))
-
-	// Without HTTP, with the package github.com/shoal-dev/shoal/bucket:
+	// Without HTTP:
 	perUser := bucket.MustRule("per user", "1000/hour")
 	decision, err := node.Take(ctx, perUser, "alice", 1)
 
@@ -176,17 +187,16 @@ func Example_recipes() {
 		for range 6 {
 			r := httptest.NewRequest(method, path, nil)
 			r.Header.Set("X-API-Key", "key of alice")
-			r.Header.Set("X-Forwarded-For", "203.0.113.7")
 			w := httptest.NewRecorder()
 			mux.ServeHTTP(w, r)
 			status = w.Code
 		}
 		return status
 	}
-	fmt.Println(ask("GET", "/search"), ask("POST", "/import"), ask("GET", "/export"), ask("POST", "/login"))
+	fmt.Println(ask("POST", "/import"), ask("GET", "/export"))
 	// Output:
 	// 999 <nil>
-	// 200 429 200 429
+	// 429 200
 }
 
 // An abuse filter bans a client under the key that the route counts by.
