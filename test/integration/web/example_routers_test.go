@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -25,7 +26,18 @@ func echoRoute(next echo.HandlerFunc) echo.HandlerFunc {
 	}
 }
 
-// gorillaRoute does the same for gorilla/mux. Install it before the limits, with
+type userKey struct{}
+
+// echoUser shows the user that the authentication has stored with c.Set to httpmw.ContextValue.
+func echoUser(next echo.HandlerFunc) echo.HandlerFunc {
+	return func(c echo.Context) error {
+		r := c.Request()
+		c.SetRequest(r.WithContext(context.WithValue(r.Context(), userKey{}, c.Get("user"))))
+		return next(c)
+	}
+}
+
+// gorillaRoute is echoRoute for gorilla/mux. Install it before the limits, with
 // router.Use(gorillaRoute).
 func gorillaRoute(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -115,6 +127,32 @@ func TestKeysThatNeedTheRoute(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// With echoUser, each user has a limit. A request without a user doesn't pass for free.
+func TestEchoCountsByUser(t *testing.T) {
+	authenticate := func(next echo.HandlerFunc) echo.HandlerFunc {
+		return func(c echo.Context) error {
+			if user := c.QueryParam("user"); user != "" {
+				c.Set("user", user)
+			}
+			return next(c)
+		}
+	}
+	e, limits := echo.New(), httpmw.New(newNode(t), httpmw.ClientIP())
+
+	perUser := limits.Rule("api", "100/hour", httpmw.ContextValue(userKey{}))
+	api := e.Group("/api", authenticate, echoUser, echo.WrapMiddleware(perUser.Wrap))
+
+	api.GET("/search", echo.WrapHandler(http.HandlerFunc(served)))
+	for range 100 {
+		statusOf(e, "/api/search?user=ann")
+	}
+	for user, want := range map[string]int{"ann": 429, "bob": 200, "": 400} {
+		if got := statusOf(e, "/api/search?user="+user); got != want {
+			t.Errorf("GET /api/search as %q = %d, want %d", user, got, want)
 		}
 	}
 }
