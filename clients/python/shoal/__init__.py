@@ -5,14 +5,15 @@
     with shoal.slot(rule="exports", key="acme", wait=60):
         export()
 
-All times are in seconds. shoal.asgi and shoal.wsgi have middleware, and shoal.testing has a fake.
+Routes call limit and hold, under the Middleware of shoal.asgi or shoal.wsgi. shoal.testing has a
+fake. All times are in seconds.
 The manual is docs/python.md in github.com/shoal-dev/shoal.
 """
 
 from ._asyncio.client import AsyncDecision, AsyncShoal, AsyncSlot
 from ._blocking.client import Decision, Shoal, Slot
 from ._errors import Denied, ShoalError, Unreachable
-from ._fields import Charge, SlotRequest, Subject
+from ._fields import Charge, Subject
 from ._retry_after import retry_after
 
 __all__ = [
@@ -25,7 +26,6 @@ __all__ = [
     "Shoal",
     "ShoalError",
     "Slot",
-    "SlotRequest",
     "Subject",
     "Unreachable",
     "retry_after",

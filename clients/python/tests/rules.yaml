@@ -5,3 +5,4 @@ rules:
   paced: 19/second burst 1
   slow: 3/hour burst 1
   queue: 1/hour leaky burst 5
+  plan: 100/minute; monthly = 2/month

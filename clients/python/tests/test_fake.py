@@ -34,6 +34,14 @@ class Fake(unittest.TestCase):
             for got, want in zip(answers(), real, strict=True):
                 self.assertEqual(want.keys() - got.keys(), set())
 
+    def test_routes_need_no_middleware(self) -> None:
+        shoal = Shoal()
+        with fake(shoal) as sidecar:
+            sidecar.deny("api", key="10.0.0.1")
+            shoal.hold(rule="exports", key="alice")
+            self.assertRaises(Denied, shoal.limit, rule="api", key="alice", address="10.0.0.1")
+        self.assertEqual([call["path"] for call in sidecar.calls], ["/acquire", "/take"])
+
     def test_denies_and_fails_without_waiting(self) -> None:
         shoal = AsyncShoal()
 

@@ -1,12 +1,18 @@
 """Slots as decorators, and the exceptions that interrupt a blocking call."""
 
 import asyncio
+import io
 import pickle
 import signal
 import unittest
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 from unittest.mock import patch
+
+import django.conf
+import django.http
+import starlette.responses
+import werkzeug
 
 from shoal import AsyncShoal, Denied, Shoal, ShoalError
 from shoal._blocking.pool import Pool
@@ -53,6 +59,32 @@ class Decorators(unittest.TestCase):
             return [row async for row in rows()]
 
         self.assertEqual((asyncio.run(export()), self.held()), ([2, 2], 0))
+
+    def test_returning_a_stream_is_an_error(self) -> None:
+        def results() -> Iterator[tuple[object, bool]]:
+            rows = (row for row in "ab")
+            yield from [(rows, True), ((rows, 200), True), (["row"], False), ((), False)]
+            yield starlette.responses.StreamingResponse(rows), True
+            yield starlette.responses.FileResponse(__file__), False
+            yield werkzeug.Response(rows), True
+            yield werkzeug.Response("row"), False
+            yield werkzeug.utils.send_file(io.BytesIO(), {"REQUEST_METHOD": "GET"}, "a/b"), False
+            yield django.http.StreamingHttpResponse(rows), True
+            yield django.http.HttpResponse("row"), False
+            yield django.http.FileResponse(io.BytesIO()), False
+
+        @self.async_slot
+        async def route(result: object) -> object:
+            return result
+
+        django.conf.settings.configure()
+        for result, is_streamed in results():
+            for call in self.slot(lambda result: result), lambda result: asyncio.run(route(result)):
+                if is_streamed:
+                    self.assertRaisesRegex(TypeError, "call hold", call, result)
+                else:
+                    self.assertIs(call(result), result)
+        self.assertEqual(self.held(), 0)
 
     def test_the_wrong_client_is_an_error(self) -> None:
         async def function() -> None:
@@ -115,6 +147,9 @@ class Jobs(unittest.TestCase):
         self.assertEqual(used("one", self.key), 0)
 
     def test_queues_can_pickle_the_errors(self) -> None:
-        for error in Denied(2, {"Retry-After": "2"}), ShoalError("unknown rule", 404):
+        for error in (
+            Denied(2, {"Retry-After": "2"}, "api", {"limit": "daily"}),
+            ShoalError("unknown rule", 404),
+        ):
             copy = pickle.loads(pickle.dumps(error))
             self.assertEqual((str(copy), vars(copy)), (str(error), vars(error)))

@@ -5,7 +5,6 @@ package sidecar
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -27,13 +26,13 @@ const pythonPage = "python.md"
 const (
 	pythonFirst = iota
 	pythonFastAPI
+	pythonGateway
 	pythonFlask
 	pythonDjango
 	pythonDjangoDenials
 	pythonSlots
 	pythonProvider
 	pythonModel
-	pythonFailOpen
 	pythonFake
 	pythonBlocks
 )
@@ -43,10 +42,15 @@ func pythonBlock(t *testing.T, index int) string {
 	return snippet(t, pythonPage, "python", index)
 }
 
-// pythonEnv lets a program import the package and testdata/python, and ask the sidecar at an address.
-func pythonEnv(t *testing.T, address string) []string {
+// pythonPath returns an environment in which a program can import the package and testdata/python.
+func pythonPath(t *testing.T) []string {
 	path := filepath.Join(program.Root(t), "clients/python") + ":" + filepath.Join(program.Root(t), "test/integration/sidecar/testdata/python")
-	return []string{"PYTHONPATH=" + path, "PYTHONDONTWRITEBYTECODE=1", "SHOAL_URL=http://" + address}
+	return []string{"PYTHONPATH=" + path, "PYTHONDONTWRITEBYTECODE=1"}
+}
+
+// pythonEnv is pythonPath for a program that asks the sidecar at an address.
+func pythonEnv(t *testing.T, address string) []string {
+	return append(pythonPath(t), "SHOAL_URL=http://"+address)
 }
 
 // pythonRun runs Python in a directory, and returns its output.
@@ -80,31 +84,36 @@ func TestPythonManualHasNoOtherCode(t *testing.T) {
 
 func TestPythonManualInFrameworks(t *testing.T) {
 	t.Parallel()
-	fastAPI := "from work import *\n" + pythonBlock(t, pythonFastAPI)
+	fastAPI := "from work import *\n" + pythonBlock(t, pythonFastAPI) + "app.get('/health')(lambda: 'OK')\n"
 	flask := "from work import *\n" + pythonBlock(t, pythonFlask)
 	djangoWSGI := pythonBlock(t, pythonDjango)
-	djangoASGI := strings.ReplaceAll(djangoWSGI, "wsgi", "asgi")
-	uvicorn := func(app string) string { return "uvicorn --host 127.0.0.1 --port PORT " + app }
-	gunicorn := func(app string) string { return "gunicorn --workers 2 --threads 4 --bind 127.0.0.1:PORT " + app }
+	djangoASGI := strings.NewReplacer("wsgi", "asgi", "Shoal", "AsyncShoal").Replace(djangoWSGI)
 	for _, tt := range []struct{ name, code, command string }{
-		{"FastAPI", fastAPI, uvicorn("app:app")},
-		{"Flask", flask, gunicorn("flask_views:app")},
-		{"Flask under gevent", flask, gunicorn("--worker-class gevent --preload flask_views:app")},
-		{"Django", flask + djangoWSGI, gunicorn("app:application")},
-		{"Django under ASGI", fastAPI + djangoASGI, uvicorn("app:application")},
+		{"FastAPI", fastAPI, uvicorn + "--root-path /shop app:app"},
+		{"Flask", flask, gunicorn + "--workers 2 flask_views:app"},
+		{"Flask under gevent", flask, gunicorn + "--workers 2 --worker-class gevent --preload flask_views:app"},
+		{"Django", djangoWSGI, gunicorn + "--workers 2 app:application"},
+		{"Django under ASGI", djangoASGI, uvicorn + "app:application"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s, dir, address := pythonSidecar(t), t.TempDir(), program.FreeAddress(t)
-			write(t, dir, "app.py", tt.code)
-			write(t, dir, "denials.py", pythonBlock(t, pythonDjangoDenials))
-			_, port, _ := net.SplitHostPort(address)
-			env := append(pythonEnv(t, s.api), "DJANGO_SETTINGS_MODULE=django_project")
-			start(t, dir, env, strings.Fields("python3 -m "+strings.Replace(tt.command, "PORT", port, 1))...)
-			program.AwaitPort(t, address)
-			pythonCheckExports(t, s, "http://"+address)
-			pythonCheckLimits(t, s, "http://"+address)
+			s := pythonSidecar(t)
+			url := "http://" + pythonServeManual(t, tt.code, tt.command, s.env())
+			pythonCheckExports(t, s, url)
+			pythonCheckLimits(t, s, url)
 		})
 	}
+}
+
+// pythonServeManual runs a server in a directory whose app.py has code from the page.
+func pythonServeManual(t *testing.T, code, command string, env []string) (address string) {
+	return pythonServe(t, pythonManualProject(t, code), command, append(env, "DJANGO_SETTINGS_MODULE=django_project"))
+}
+
+func pythonManualProject(t *testing.T, code string) (dir string) {
+	dir = t.TempDir()
+	write(t, dir, "app.py", code)
+	write(t, dir, "denials.py", pythonBlock(t, pythonDjangoDenials))
+	return dir
 }
 
 // pythonRequest checks the status of a response, and that it has the header for that status.
@@ -130,10 +139,10 @@ func pythonCheckExports(t *testing.T, s *sidecar, url string) {
 	pythonRequest(t, "GET", url+"/export", 429).Close()
 	first.Close()
 	second.Close()
-	program.AwaitTrue(t, "free slots", func() bool { return s.used(t, "exports", "127.0.0.1") == 0 })
+	program.AwaitTrue(t, "free slots", func() bool { return s.used(t, "exports", "alice") == 0 })
 }
 
-// The denials of a view and of the middleware become 429s, and the health check is exempt.
+// Denials become 429s, and the health check is exempt.
 func pythonCheckLimits(t *testing.T, s *sidecar, url string) {
 	for range 5 {
 		pythonRequest(t, "POST", url+"/login?user=mallory", 401).Close()
@@ -141,9 +150,45 @@ func pythonCheckLimits(t *testing.T, s *sidecar, url string) {
 	pythonRequest(t, "POST", url+"/login?user=mallory", 429).Close()
 	s.call(t, "/adjust", `{"rule": "api", "key": "127.0.0.1", "cost": 10000}`, new(any))
 	pythonRequest(t, "GET", url+"/export", 429).Close()
-	if status := do(t, "GET", url+"/health", ""); status != http.StatusNotFound {
-		t.Errorf("status of /health = %d, want the application's 404", status)
+	if status := do(t, "GET", url+"/health", ""); status != http.StatusOK {
+		t.Errorf("status of /health = %d, want 200", status)
 	}
+}
+
+// Each user has two streams, and pays for what the model has written, however a stream ends.
+func TestPythonGateway(t *testing.T) {
+	t.Parallel()
+	s := pythonSidecar(t)
+	code := "from work import *\n" + pythonBlock(t, pythonFastAPI) + pythonBlock(t, pythonGateway)
+	url := "http://" + pythonServeManual(t, code, uvicorn+"app:app", s.env()) + "/chat?prompt="
+	awaitCost := func(want int64) {
+		t.Helper()
+		program.Await(t, func() error {
+			if got := s.used(t, "tokens", "alice"); got != want {
+				return fmt.Errorf("used = %d, want %d", got, want)
+			}
+			return nil
+		})
+		program.AwaitTrue(t, "free slots", func() bool { return s.used(t, "chats", "alice") == 0 })
+	}
+
+	io.Copy(io.Discard, pythonRequest(t, "POST", url+"complete", 200))
+	awaitCost(3000) // the usage that the model reports
+	io.Copy(io.Discard, pythonRequest(t, "POST", url+"fail", 200))
+	awaitCost(3000 + 1001)
+
+	streams := []io.ReadCloser{pythonRequest(t, "POST", url+"hang", 200), pythonRequest(t, "POST", url+"hang", 200)}
+	pythonRequest(t, "POST", url+"hang", 429).Close()
+	for _, stream := range streams {
+		_, err := io.CopyN(io.Discard, stream, 4000)
+		must(t, err)
+		stream.Close()
+	}
+	awaitCost(3000 + 3*1001)
+
+	s.call(t, "/adjust", `{"rule": "tokens", "key": "alice", "cost": 100000}`, new(any))
+	pythonRequest(t, "POST", url+"complete", 429).Close()
+	awaitCost(103000 + 3*1001)
 }
 
 func TestPythonManualInScripts(t *testing.T) {
@@ -168,6 +213,14 @@ func TestPythonManualInScripts(t *testing.T) {
 		run(t, s.api, "assert TestClient(app, client=('10.0.0.1', 1)).post('/login?user=alice').is_success", pythonFake)
 		if got := s.used(t, "login", "alice"); got != 0 {
 			t.Errorf("used = %d, want 0", got)
+		}
+	})
+	t.Run("spellings of a name share a count, and no name is a 500", func(t *testing.T) {
+		main := `client = TestClient(app, client=("10.0.0.1", 1))
+names = "bob", "BOB", " Bob", "bob ", "boB", "BOb", "", " ", "x" * 2000
+print(*(client.post("/login", params={"user": name}).status_code for name in names))`
+		if got, want := run(t, s.api, main, pythonFake), "401 401 401 401 401 429 400 400 400"; !strings.HasSuffix(got, want) {
+			t.Errorf("statuses = %q, want %q", got, want)
 		}
 	})
 	t.Run("provider", func(t *testing.T) {
@@ -212,8 +265,6 @@ with fake(shoal) as sidecar:
 		}
 	})
 	t.Run("without a sidecar", func(t *testing.T) {
-		nobody := program.FreeAddress(t)
-		run(t, nobody, "shoal = Shoal()\n"+pythonBlock(t, pythonFailOpen))
-		run(t, nobody, "test_too_many_logins()", pythonFake)
+		run(t, program.FreeAddress(t), "test_too_many_logins()", pythonFake)
 	})
 }

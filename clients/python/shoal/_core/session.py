@@ -18,9 +18,11 @@ class Session:
     async def wait_for_turn(self, charge: Fields, wait: float) -> Reply:
         return await TurnWait(self.sidecar, self._lines, charge, wait).run()
 
-    async def acquire(
-        self, subject: Fields, wait: float, ttl: float, fails_open: bool = False
-    ) -> Lease:
-        """Take a slot, which the caller must pass to leases.end."""
+    async def take_slot(self, subject: Fields, wait: float, ttl: float, fails_open: bool) -> Fields:
+        """Take a slot, which the caller must pass at once to leases.begin of some session."""
         reply = await SlotWait(self.sidecar, self._lines, subject, wait, ttl, fails_open).run()
-        return self.leases.begin({**subject, "slot": reply["answer"]["slot"]}, ttl)
+        return {**subject, "slot": reply["answer"]["slot"]}
+
+    async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:
+        """Take a slot, which the caller must pass to leases.end."""
+        return self.leases.begin(await self.take_slot(subject, wait, ttl, fails_open=False), ttl)

@@ -1,30 +1,21 @@
-from flask import Flask, after_this_request, request
+from flask import Flask, request
 
 from shoal import Denied, Shoal
+from shoal.wsgi import Middleware, too_many_requests
 
 app = Flask(__name__)
 shoal = Shoal()
-
-
-@app.errorhandler(Denied)
-def too_many_requests(denied):
-    return "Too many requests\n", 429, denied.headers
-
-
-@app.before_request
-def limit():
-    if request.path == "/health":
-        decision = shoal.take(rule="health", key="check", cost=0)
-    else:
-        decision = shoal.take(rule="api", address=request.remote_addr)
-
-    @after_this_request
-    def add_headers(response):
-        response.headers.extend(decision.headers)
-        return response
+app.wsgi_app = Middleware(app.wsgi_app, shoal)
+app.register_error_handler(Denied, too_many_requests)
 
 
 @app.get("/")
-@app.get("/health")
 def index():
+    shoal.limit(rule="api", address=request.remote_addr)
+    return "OK\n"
+
+
+@app.get("/health")
+def health():
+    shoal.take(rule="health", key="check", cost=0)
     return "OK\n"

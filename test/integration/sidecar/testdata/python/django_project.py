@@ -4,7 +4,7 @@ import asyncio
 
 from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
-from work import read_rows
+from work import authenticate, read_rows
 
 from shoal import Shoal
 
@@ -22,14 +22,25 @@ async def read_rows_asynchronously():
         await asyncio.sleep(0.01)
 
 
+def by_address(request):
+    shoal.limit(rule="api", address=request.META["REMOTE_ADDR"])
+
+
+def health(request):
+    return HttpResponse()
+
+
 def export(request):
+    by_address(request)
+    shoal.hold(rule="exports", key=authenticate())
     is_asgi = hasattr(request, "scope")
     return StreamingHttpResponse(read_rows_asynchronously() if is_asgi else read_rows())
 
 
 def login(request):
+    by_address(request)
     shoal.take(rule="login", key="mallory")
     return HttpResponse(status=401)
 
 
-urlpatterns = [path("export", export), path("login", login)]
+urlpatterns = [path("health", health), path("export", export), path("login", login)]

@@ -3,6 +3,11 @@
 from app import app, shoal
 
 
+@app.get("/health")
+def health():
+    return "OK"
+
+
 @app.post("/login")
 def login():
     shoal.take(rule="login", key="mallory")

@@ -1,10 +1,15 @@
 """The application's own functions, which docs/python.md calls but doesn't show."""
 
+import asyncio
 import os
 import time
 from types import SimpleNamespace
 
 from shoal import Shoal
+
+
+def authenticate():
+    return "alice"
 
 
 def read_rows():
@@ -23,6 +28,15 @@ async def check_password(user):
 def write_export(customer):
     usage = Shoal().call("/usage", {"rule": "exports", "key": customer})
     os.write(1, b"%d slot" % usage["limits"][0]["used"])
+
+
+async def stream_model(prompt):
+    yield SimpleNamespace(text="word" * 1000, usage=None)
+    if prompt == "fail":
+        raise ConnectionError("the provider has hung up")
+    if prompt == "hang":
+        await asyncio.Event().wait()
+    yield SimpleNamespace(text="", usage=SimpleNamespace(total_tokens=3000))
 
 
 async def call_model(model, prompt):
