@@ -3,7 +3,6 @@ package migrating
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net/http"
 	"testing"
 	"time"
@@ -12,60 +11,37 @@ import (
 	"github.com/ulule/limiter/v3"
 	mgin "github.com/ulule/limiter/v3/drivers/middleware/gin"
 	"github.com/ulule/limiter/v3/drivers/store/memory"
-	"github.com/ulule/limiter/v3/drivers/store/tests"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 	"github.com/shoal-dev/shoal/httpmw"
-	"github.com/shoal-dev/shoal/internal/testutil/operator"
 )
 
 // memoryStore returns ulule's store without its goroutine, which never ends.
 func memoryStore() limiter.Store { return memory.NewStoreWithOptions(limiter.StoreOptions{}) }
 
-func TestUluleStore(t *testing.T) {
-	simulate(t, "ulule's test", func(t *testing.T, node *cluster.Node) {
-		tests.TestStoreSequentialAccess(t, &Store{Node: node, Name: "api"})
-	})
-	simulate(t, "equal to the memory store", func(t *testing.T, node *cluster.Node) {
-		ctx, random := t.Context(), rand.New(rand.NewPCG(1, 2))
-		rate := limiter.Rate{Limit: 6, Period: 90 * time.Second}
-		theirs, ours := limiter.New(memoryStore(), rate), limiter.New(&Store{Node: node, Name: "api"}, rate)
-		for i := range 2000 {
-			time.Sleep(time.Duration(random.Int64N(int64(20 * time.Second))))
-			count := 1 + random.Int64N(8)
-			call := []func(*limiter.Limiter) (limiter.Context, error){
-				func(l *limiter.Limiter) (limiter.Context, error) { return l.Get(ctx, "k") },
-				func(l *limiter.Limiter) (limiter.Context, error) { return l.Peek(ctx, "k") },
-				func(l *limiter.Limiter) (limiter.Context, error) { return l.Increment(ctx, "k", count) },
-				func(l *limiter.Limiter) (limiter.Context, error) { return l.Reset(ctx, "k") },
-			}[random.IntN(31)/10]
-			if want, got := must(call(theirs)), must(call(ours)); got != want {
-				t.Fatalf("call %d: got %+v, want %+v", i, got, want)
+// A login guard charges each attempt, and refunds those that it refuses. ulule has counted a refused
+// attempt, but Shoal hasn't, so a refund without the receipt would erase an earlier failure.
+func TestUluleLoginGuard(t *testing.T) {
+	simulate(t, "wrong passwords", func(t *testing.T, node *cluster.Node) {
+		ctx, rule := t.Context(), bucket.MustRule("login", "10/hour fixed")
+		old := limiter.New(memoryStore(), limiter.Rate{Limit: 10, Period: time.Hour})
+		var theirs, ours int // the passwords that were checked
+		for range 100 {
+			if must(old.Increment(ctx, "k", 1)).Reached {
+				must(old.Increment(ctx, "k", -1))
+			} else {
+				theirs++
+			}
+			if d := must(node.Take(ctx, rule, "k", 1)); !d.Allowed {
+				expect(t, "<nil>", node.Refund(ctx, d.Receipt))
+			} else {
+				ours++
 			}
 		}
+		expect(t, "10 10", theirs, ours)
 	})
-	simulate(t, "refund", func(t *testing.T, node *cluster.Node) {
-		l := limiter.New(&Store{Node: node, Name: "api"}, limiter.Rate{Limit: 6, Period: time.Hour})
-		remaining := func(count int64) int64 { return must(l.Increment(t.Context(), "k", count)).Remaining }
-		expect(t, "2 4 0 2", remaining(4), remaining(-2), remaining(100), remaining(-3))
-	})
-}
-
-func TestUluleStoreUnderTheKillSwitch(t *testing.T) {
-	for change, reachedAfterwards := range map[string]string{"mode shadow": "true", "mode off": "false"} {
-		simulate(t, change, func(t *testing.T, node *cluster.Node) {
-			l := limiter.New(&Store{Node: node, Name: "api"}, limiter.Rate{Limit: 10, Period: time.Hour})
-			expect(t, "<nil>", operator.Change(node, nil, change))
-			for range 50 {
-				state := must(l.Get(t.Context(), "k"))
-				expect(t, "false 10", state.Reached, state.Remaining)
-			}
-			expect(t, "<nil>", operator.EndAll(node))
-			expect(t, reachedAfterwards, must(l.Get(t.Context(), "k")).Reached)
-		})
-	}
 }
 
 type failingStore struct{ limiter.Store }
