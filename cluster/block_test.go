@@ -17,3 +17,16 @@ func TestBlockUnderAConcurrencyLimit(t *testing.T) {
 		t.Errorf("got %v, want an ErrNotRateLimit that says %q", err, remedy)
 	}
 }
+
+func TestBlockDurations(t *testing.T) {
+	node, rule := start(t, Config{}), bucket.MustRule("api", "10/minute")
+	for d, isValid := range map[time.Duration]bool{
+		0: true, time.Millisecond: true, 366 * bucket.Day: true,
+		-time.Second: false, 3600: false, time.Millisecond - 1: false, 366*bucket.Day + 1: false,
+	} {
+		err := node.Block(t.Context(), rule, "ann", d)
+		if (err == nil) != isValid || err != nil && !strings.Contains(err.Error(), "time.Second") {
+			t.Errorf("Block(%v) = %v; want it to be valid: %t, or else an error that names the unit", d, err, isValid)
+		}
+	}
+}

@@ -189,6 +189,9 @@ func TestTransportErrors(t *testing.T) {
 			{&outgoing.Transport{MaxTries: -1}, nil, "Limiter is nil; set it to a *cluster.Node\nRule is nil; set it to a rule such as bucket.MustRule(\"provider\", \"20/second burst 1\")\nMaxTries is -1"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Timeout: -1}, nil, "Timeout is -1ns"},
 			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: -1}, nil, "MaxPause is -1ns"},
+			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: 60}, nil, "MaxPause is 60ns; it must be 0 for the default, or at least 1ms, and needs a unit"},
+			{&outgoing.Transport{Limiter: node, Rule: once, MaxWait: 30}, nil, "MaxWait is 30ns"},
+			{&outgoing.Transport{Limiter: node, Rule: once, Timeout: 5000}, nil, "Timeout is 5µs"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return -1 }}, nil, "Cost returned -1; it must not be negative"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Key: func(r *http.Request) string { return r.Header.Get("Authorization") }}, nil, "empty key; it can't see headers that Base adds"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Cost: func(*http.Request) int64 { return 2 }}, bucket.ErrNever, "outgoing: not sent: "},
@@ -196,7 +199,7 @@ func TestTransportErrors(t *testing.T) {
 			{&outgoing.Transport{Limiter: node, Rule: once, Concurrent: once}, nil, "Concurrent is a rate"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Requests: once}, nil, "Rule and Requests have the same name"},
 			{&outgoing.Transport{Limiter: node, Rule: once, Requests: bucket.MustRule("requests", "9/day")}, nil, "Requests requires Concurrent"},
-			{&outgoing.Transport{Limiter: node, Rule: once}, nil, ""},
+			{&outgoing.Transport{Limiter: node, Rule: once, MaxPause: time.Millisecond}, nil, ""},
 			{&outgoing.Transport{Limiter: node, Rule: once}, context.DeadlineExceeded, "outgoing: not sent: cluster: the wait would be 1m0s"},
 		} {
 			tt.transport.Base = p
