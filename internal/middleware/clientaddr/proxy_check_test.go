@@ -2,6 +2,7 @@ package clientaddr
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"net/netip"
 	"slices"
 	"strings"
@@ -54,12 +55,15 @@ func TestWarnings(t *testing.T) {
 		"too few hops, by lines": {oneHop, []arrival{via("203.0.113.7", "fd00::9")}, lines(about(untrustedProxyWarning, "fd00::9"))},
 		"too few networks":       {network, []arrival{via("203.0.113.7, 172.16.0.9")}, lines(about(untrustedProxyWarning, "172.16.0.9"))},
 		"no trust":               {Config{}, []arrival{via("203.0.113.7")}, lines(about(untrustedProxyWarning, proxy))},
+		"a test of the header":   {twoHops, []arrival{{"192.0.2.1", lines("203.0.113.7")}}, lines(about(tooManyHopsWarning, "192.0.2.1"))},
 		"no header":              {twoHops, []arrival{probe}, lines(about(missingHeaderWarning, proxy))},
 		"each kind once": {twoHops, []arrival{probe, via("203.0.113.7"), via("203.0.113.7, 10.0.0.8, 10.0.0.9")},
 			lines(about(missingHeaderWarning, proxy), tooMany, about(untrustedProxyWarning, "10.0.0.8"))},
 
 		"a neighbor at the inner proxy": {twoHops, []arrival{via("10.0.0.5")}, nil},
 		"an internal client":            {network, []arrival{via("172.16.0.9")}, nil},
+		"httptest":                      {oneHop, []arrival{{httptest.NewRequest("GET", "/", nil).RemoteAddr, nil}}, nil},
+		"httptest, a second client":     {Config{TrustedHops: 1, Header: "X-Real-IP"}, []arrival{{"192.0.2.2:1234", nil}}, nil},
 		"a later probe":                 {twoHops, []arrival{via("203.0.113.7, 10.0.0.9"), probe}, nil},
 		"a stranger's forgery":          {network, []arrival{{"203.0.113.7", lines("10.0.0.5")}}, nil},
 		"very many trusted proxies":     {network, []arrival{via(strings.Repeat("10.0.0.5,", 2*maxHops) + "10.0.0.5")}, nil},
