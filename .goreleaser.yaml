@@ -16,6 +16,7 @@ builds:
   - dir: cmd/shoal
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
+    tags: [grpcnotrace]
     ldflags: ["-s -w -X main.releaseVersion={{ .Version }}"]
     goos: [linux]
     goarch: [amd64, arm64]
