@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/credentials/insecure"
 )
 
 // asSidecar is a variable that makes the test program run the sidecar.
@@ -53,7 +55,7 @@ func TestNoPortStarvesAnother(t *testing.T) {
 		}
 		w.Body.Close()
 	}
-	askEnvoy(t, log.address(t, "envoy"))
+	askEnvoy(t, log.address(t, "envoy"), insecure.NewCredentials())
 	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", sidecar.Process.Pid))
 	if err != nil || len(files) > 512 || strings.Contains(log.String(), "too many open files") {
 		t.Errorf("the sidecar has %d open files (error %v), want at most 512 and no complaint in the log:\n%s", len(files), err, log)
