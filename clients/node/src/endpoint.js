@@ -1,6 +1,12 @@
 const http = require("node:http");
 const https = require("node:https");
 
+/**
+ * A connection isn't reused after so many seconds of quiet. A proxy may have ended it while this
+ * process was frozen, as on AWS Lambda, and a call that is lost on it can't be repeated.
+ */
+const IDLE_TIMEOUT = 2;
+
 /** The address of a sidecar, and the token for it. */
 class Endpoint {
   #url;
@@ -42,3 +48,4 @@ class Endpoint {
 }
 
 exports.Endpoint = Endpoint;
+exports.IDLE_TIMEOUT = IDLE_TIMEOUT;

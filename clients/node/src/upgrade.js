@@ -20,13 +20,8 @@ function upgrade(endpoint) {
     const timer = after(UPGRADE_TIMEOUT, giveUp).unref();
     request.on("socket", (socket) => socket.unref());
     request.on("response", giveUp).on("error", giveUp);
-    request.on("upgrade", (response, socket, head) => {
+    request.on("upgrade", (_, socket, head) => {
       cancel(timer);
-      // A proxy has another port. It must keep balancing single calls, so it gets no stream.
-      if (response.headers["shoal-client-port"] !== String(socket.localPort)) {
-        socket.destroy();
-        return resolve(undefined);
-      }
       socket.unshift(head);
       resolve(socket);
     });

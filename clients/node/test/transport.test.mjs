@@ -36,7 +36,6 @@ test("calls share a stream, and a slow one holds up no other", async (t) => {
 
 for (const [name, options] of Object.entries({
   "is refused": refuseStreams,
-  "passes a proxy": { upgrade: (socket) => socket.remotePort + 1 },
   "gets no answer": { upgrade: () => {} },
 })) {
   test(`calls use plain HTTP if the upgrade ${name}`, async (t) => {
@@ -47,7 +46,7 @@ for (const [name, options] of Object.entries({
 }
 
 test("where a stream has worked, calls outwait a slow upgrade, and try another", async (t) => {
-  const upgrade = (socket) => streams.length !== 2 && socket.remotePort;
+  const upgrade = () => streams.length !== 2;
   const { shoal, calls, streams } = await scriptedSidecar(t, echo, { upgrade });
   await take(shoal);
   streams[0].write('{"accepted":1}\n');
@@ -55,6 +54,22 @@ test("where a stream has worked, calls outwait a slow upgrade, and try another",
   await Promise.all(Array.from({ length: 20 }, () => take(shoal)));
   assert.equal(calls.filter((call) => call.stream && call.stream !== streams[0]).length, 20);
 });
+
+for (const [failures, way] of [
+  [3, "a stream"],
+  [4, "plain HTTP"],
+]) {
+  test(`where a stream has worked, calls use ${way} after ${failures} failed upgrades`, async (t) => {
+    const fails = () => streams.length > 1 && streams.length <= 1 + failures;
+    const upgrade = (socket) => !fails() || refuseStreams.upgrade(socket);
+    const { shoal, calls, streams } = await scriptedSidecar(t, echo, { upgrade, timeout: 60 });
+    await take(shoal);
+    streams[0].write('{"accepted":1}\n');
+    await until(() => streams[0].readableEnded);
+    await take(shoal);
+    assert.deepEqual([calls[1].stream ? "a stream" : "plain HTTP", streams.length], [way, 5]);
+  });
+}
 
 test("the end of a stream repeats only the calls that it hasn't accepted", async (t) => {
   const { shoal, calls, streams } = await scriptedSidecar(t, (call) => {
@@ -110,6 +125,24 @@ for (const [way, options] of ways) {
     for (const socket of sockets) socket.destroy();
     blockEventLoop(150);
     await take(shoal);
+  });
+
+  test(`a connection that has long been quiet isn't reused, over ${way}`, async (t) => {
+    const { shoal, server } = await scriptedSidecar(t, echo, options);
+    await take(shoal);
+    let connections = 0;
+    server.on("connection", () => connections++);
+    blockEventLoop(2100);
+    await take(shoal);
+    assert.equal(connections, 1);
+  });
+
+  test(`fake timers hold up no call, over ${way}`, async (t) => {
+    const { url } = await scriptedSidecar(t, echo, options);
+    const code = `const shoal = new (require("shoal-ratelimit").Shoal)({ url: "${url}" });
+      require("node:test").mock.timers.enable();
+      shoal.take({ rule: "api", key: "k" }).then(({ answer }) => console.log(answer.key));`;
+    assert.equal(await run(process.execPath, "-e", code), "k\n");
   });
 
   test(`a timeout is no sign that the sidecar isn't there, over ${way}`, async (t) => {

@@ -11,7 +11,7 @@ ENDPOINT = Endpoint("http://127.0.0.1:7480", "token")
 REPLY = {"call": 0, "status": 429, "headers": {"retry-after": "1"}, "answer": {"a": "é"}}
 BODY = '{"a":"é"}'.encode()
 HEAD = b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nServer: proxy\r\n"
-UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nShoal-Client-Port: 5000\r\n\r\n"
+UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\n\r\n"
 LINE = b'{"call":0,"status":429,"headers":{"retry-after":"1"},"answer":%s}\n' % BODY
 
 
@@ -52,14 +52,13 @@ class Stream(unittest.TestCase):
     def test_lines_in_pieces(self) -> None:
         data = UPGRADED + LINE + b'{"accepted":2}\n' + LINE
         for size in range(1, len(data) + 1):
-            wire = StreamWire(5000)
+            wire = StreamWire()
             self.assertEqual((feed(wire, data, size), wire.accepted), ([REPLY, REPLY], 2))
 
-    def test_refusal_and_proxy(self) -> None:
-        self.assertRaises(WireError, StreamWire(5000).decode, HEAD + b"Content-Length: 0\r\n\r\n")
-        self.assertRaisesRegex(WireError, "proxy", StreamWire(5001).decode, UPGRADED)
+    def test_refusal(self) -> None:
+        self.assertRaises(WireError, StreamWire().decode, HEAD + b"Content-Length: 0\r\n\r\n")
 
     def test_malformed_lines(self) -> None:
         wrong_type = LINE.replace(BODY, b"true")
         for line in b"{", b"1", b"{}", b'"accepted"', b'{"accepted":null}', b"\xff", wrong_type:
-            self.assertRaises(WireError, StreamWire(5000).decode, UPGRADED + line + b"\n")
+            self.assertRaises(WireError, StreamWire().decode, UPGRADED + line + b"\n")

@@ -235,20 +235,6 @@ var streamBehaviors = []behavior{
 		first.reply(allowedReply("r"))
 		stuck.ok()
 	}},
-	{"a stream through a proxy isn't used", func(r *trial) {
-		c, m := r.mocked()
-		m.setUpgrade(func(w http.ResponseWriter, request *http.Request) {
-			request.RemoteAddr = "127.0.0.1:1"
-			m.serveStream(w, request)
-		})
-		for range 3 {
-			j := c.take(r.of("api"))
-			if call := m.next("/take").reply(allowedReply("r")); call.stream != nil {
-				r.Fatal("a call came on the stream, want plain HTTP, which the proxy can balance")
-			}
-			j.ok()
-		}
-	}},
 }
 
 var httpBehaviors = []behavior{

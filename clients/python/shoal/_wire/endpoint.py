@@ -8,6 +8,10 @@ from urllib.parse import quote, urlsplit
 from .._errors import ShoalError, Unreachable
 from .reply import WireError
 
+# A connection isn't reused after so many seconds of quiet. A proxy may have ended it while this
+# process was frozen, as on AWS Lambda, and a call that is lost on it can't be repeated.
+IDLE_TIMEOUT = 2
+
 _SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 
