@@ -17,11 +17,11 @@ const (
 
 // replyWriter collects the replies of a stream, and writes them together. It is safe for concurrent use.
 //
-// Whoever adds replies also flushes them, and the goroutine that reads does so before it reads more. So
+// Whoever adds replies also flushes them, and the reader does so before it reads more. So
 // a client that reads nothing soon stops its own calls, and its replies don't pile up.
 type replyWriter struct {
 	conn net.Conn
-	// spare holds the buffer that isn't being filled. To take it is to have the turn to write.
+	// spare holds the buffer that isn't being filled. Only the goroutine that has taken it may write.
 	spare chan []byte
 
 	mu      sync.Mutex
