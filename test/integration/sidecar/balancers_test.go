@@ -1,0 +1,49 @@
+//go:build programs
+
+package sidecar
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
+)
+
+// startBalancer starts the HAProxy of the docs before three sidecars. replacements are pairs of an old
+// and a new text. The result has only the address of the API, and the process.
+func startBalancer(t *testing.T, sidecars []*sidecar, replacements ...string) *sidecar {
+	t.Helper()
+	dir, address := t.TempDir(), program.FreeAddress(t)
+	config := balancerConfig(t, "haproxy", sidecars, append(replacements, "bind :7480", "bind "+address))
+	process, _ := startProcess(t, dir, nil, "haproxy", "-W", "-db", "-n", "2000", "-f", write(t, dir, "haproxy.cfg", config))
+	program.AwaitPort(t, address)
+	return &sidecar{api: address, process: process}
+}
+
+// startNginxBalancer is like startBalancer, with the nginx of the docs.
+func startNginxBalancer(t *testing.T, sidecars []*sidecar, replacements ...string) *sidecar {
+	t.Helper()
+	dir, address := t.TempDir(), program.FreeAddress(t)
+	// The upstream's name becomes the Host, which sidecars without a token must know.
+	config := balancerConfig(t, "nginx", sidecars, append(replacements, "listen 7480", "listen "+address, "shoal", "shop.example"))
+	process, _ := startProcess(t, dir, nil, program.NginxCommand(t, dir, config)...)
+	program.AwaitPort(t, address)
+	return &sidecar{api: address, process: process}
+}
+
+// balancerConfig returns a configuration of the docs, with the addresses of the sidecars.
+func balancerConfig(t *testing.T, language string, sidecars []*sidecar, replacements []string) string {
+	t.Helper()
+	for i, s := range sidecars {
+		_, port, _ := net.SplitHostPort(s.operations)
+		printed := fmt.Sprintf("10.0.0.%d:7480", i+1)
+		replacements = append(replacements, printed+" port 7481", s.api+" port "+port, printed, s.api)
+	}
+	config := strings.NewReplacer(replacements...).Replace(snippet(t, "sidecar.md", language, 0))
+	if strings.Contains(config, "10.0.0.") {
+		t.Fatalf("%s would call a host of the docs:\n%s", language, config)
+	}
+	return config
+}
