@@ -11,14 +11,12 @@ require (
 	github.com/gubernator-io/gubernator/v2 v2.13.0
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/redis/rueidis v1.0.79
-	github.com/sethvargo/go-limiter v0.7.1
 	github.com/shoal-dev/shoal v0.0.0
 	github.com/shoal-dev/shoal/contrib/envoyrls v0.0.0
 	github.com/shoal-dev/shoal/contrib/fibermw v0.0.0
 	github.com/shoal-dev/shoal/contrib/ginmw v0.0.0
 	github.com/shoal-dev/shoal/contrib/rules v0.0.0
 	github.com/sirupsen/logrus v1.9.2
-	github.com/throttled/throttled/v2 v2.15.0
 	github.com/ulule/limiter/v3 v3.11.2
 	github.com/valyala/fasthttp v1.78.0
 	golang.org/x/sys v0.49.0
