@@ -31,7 +31,7 @@ type sample struct {
 
 // A round has one sample of each system.
 type round struct {
-	shoal  []sample // one for each cluster
+	shoal  []sample // one for each element of bench.shoal
 	rivals []sample
 }
 
@@ -41,11 +41,11 @@ func (b *bench) measureRounds(ctx context.Context, r row) (rounds []round, err e
 		rivals = append(rivals, "redis-pipelined")
 	}
 	for range b.rounds {
-		n := len(b.clusters)
+		n := len(b.shoal)
 		samples := make([]sample, n+len(rivals))
 		for _, i := range rand.Perm(len(samples)) {
 			if i < n {
-				samples[i], err = b.measure(ctx, r, "shoal", b.clusters[i])
+				samples[i], err = b.measure(ctx, r, "shoal", b.shoal[i])
 			} else {
 				samples[i], err = b.measure(ctx, r, rivals[i-n], b.redis)
 			}
@@ -62,9 +62,9 @@ func (b *bench) measure(ctx context.Context, r row, system string, servers serve
 	text, _ := json.Marshal(job{system, r.client, servers.address, r.operation, r.callers, b.keys, b.keySize, b.time.Seconds()})
 	caller := command(ctx, "python3", filepath.Join(b.dir, "caller.py"), string(text))
 	if r.client == "Node.js" {
-		caller = command(ctx, "node", filepath.Join(b.dir, "caller.mjs"), string(text), b.nodeClient)
+		caller = command(ctx, "node", filepath.Join(b.dir, "caller.mjs"), string(text), filepath.Join(servers.checkout, "clients/node"))
 	}
-	caller.Env = append(os.Environ(), "PYTHONPATH="+b.pythonPath, "PYTHONDONTWRITEBYTECODE=1")
+	caller.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(servers.checkout, "clients/python"), "PYTHONPYCACHEPREFIX="+b.dir)
 	out, err := caller.StdoutPipe()
 	if err != nil {
 		return s, err

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
-	"time"
 
 	"github.com/shoal-dev/shoal/test/bench/internal/testbed"
 )
@@ -19,14 +16,16 @@ type bench struct {
 	options
 	dir       string // temporary; has the callers with their packages, and the rules
 	redis     servers
-	clusters  []servers // one for each element of options.sidecars
+	shoal     []servers // one for each deployment and checkout
 	processes []*exec.Cmd
 }
 
-// servers are the processes that serve one system, and the address of the first.
+// servers are the processes that serve one system, and the address that its clients call.
 type servers struct {
 	address   string
 	processes []*exec.Cmd
+
+	deployment, checkout string // of Shoal
 }
 
 // newBench starts the servers. Call close even after an error.
@@ -40,18 +39,16 @@ func newBench(ctx context.Context, o options) (b *bench, err error) {
 	}
 	redis, address, err := testbed.StartRedis(ctx)
 	if redis != nil {
-		b.redis = servers{address, []*exec.Cmd{redis.Command}}
+		b.redis = servers{address: address, processes: []*exec.Cmd{redis.Command}}
 		b.processes = append(b.processes, redis.Command)
 	}
 	if err != nil {
 		return b, err
 	}
-	for _, size := range o.sidecars {
-		cluster, err := b.startSidecars(ctx, size)
-		if err != nil {
-			return b, err
+	for _, checkout := range o.checkouts {
+		if err := b.deploy(ctx, checkout); err != nil {
+			return b, fmt.Errorf("%s: %w", checkout, err)
 		}
-		b.clusters = append(b.clusters, cluster)
 	}
 	return b, nil
 }
@@ -59,54 +56,19 @@ func newBench(ctx context.Context, o options) (b *bench, err error) {
 // install fills b.dir.
 func (b *bench) install(ctx context.Context) error {
 	rules := fmt.Sprintf("rules:\n  api: %s\n  exports: 1000 concurrent\n", b.rule)
-	err := errors.Join(
+	return errors.Join(
 		os.CopyFS(b.dir, os.DirFS("clients/callers")),
 		os.WriteFile(filepath.Join(b.dir, "rules.yaml"), []byte(rules), 0o600),
 		command(ctx, "npm", "ci", "--prefix", b.dir, "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline", "--silent").Run(),
 	)
-	if err != nil || b.sidecarProgram != "" {
-		return err
-	}
-	b.sidecarProgram = filepath.Join(b.dir, "shoal")
-	return command(ctx, "go", "build", "-C", "../../cmd/shoal", "-o", b.sidecarProgram, ".").Run()
 }
 
-func (b *bench) startSidecars(ctx context.Context, n int) (s servers, err error) {
-	addresses, err := testbed.FreeAddresses(3 * n)
-	if err != nil {
-		return s, err
-	}
-	apis, operations, peers := addresses[:n], addresses[n:2*n], addresses[2*n:]
-	for i := range n {
-		sidecar := exec.CommandContext(ctx, b.sidecarProgram, "-rules", filepath.Join(b.dir, "rules.yaml"), "-no-token", "-listen", apis[i], "-ops", operations[i])
-		if n > 1 {
-			sidecar.Env = append(os.Environ(), "SHOAL_BIND="+peers[i], "SHOAL_SEEDS="+strings.Join(peers, ","))
-		}
-		if err := sidecar.Start(); err != nil {
-			return s, err
-		}
-		s.processes, b.processes = append(s.processes, sidecar), append(b.processes, sidecar)
-	}
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	for _, address := range operations {
-		if err := testbed.Retry(ctx, func() error { return checkReady(address) }); err != nil {
-			return s, fmt.Errorf("a sidecar isn't ready; check -rule: %w", err)
-		}
-	}
-	s.address = apis[0]
-	return s, nil
-}
-
-func checkReady(address string) error {
-	response, err := http.Get("http://" + address + "/readyz")
-	if err != nil {
+// start starts a server, which runs until close.
+func (b *bench) start(s *servers, server *exec.Cmd) error {
+	if err := server.Start(); err != nil {
 		return err
 	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return errors.New(response.Status)
-	}
+	s.processes, b.processes = append(s.processes, server), append(b.processes, server)
 	return nil
 }
 

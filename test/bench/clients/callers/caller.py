@@ -9,13 +9,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import limits
-import redis
-import redis.asyncio
-
-import shoal
-
 JOB = json.loads(sys.argv[1])
+if JOB["system"] == "shoal":
+    import shoal
+else:
+    import limits
+    import redis
+    import redis.asyncio
+
 KEYS = [str(i).rjust(JOB["key_size"], "k") for i in range(JOB["keys"])]
 ACQUIRE = Path(__file__).with_name("acquire.lua").read_text()
 CHARGE = """
