@@ -5,148 +5,155 @@ package sidecar
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"sync"
-	"sync/atomic"
+	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/processes/earlier"
 )
 
-// earlierKinds are the clients that earlier.Commit has.
-var earlierKinds = []clientKind{blockingPython, nodeClient}
-
-func readEarlier(t *testing.T, path string) string {
+// earlierFiles returns a directory with the clients of earlier.Commit, and their drivers.
+func earlierFiles(t *testing.T) (dir string) {
 	t.Helper()
-	return program.Must(t, exec.Command("git", "show", earlier.Commit+":"+path))
+	dir = t.TempDir()
+	runIn(t, root, "git", "archive", "--output", filepath.Join(dir, "files.tar"), earlier.Commit, "clients", earlierDrivers)
+	runIn(t, dir, "tar", "xf", "files.tar")
+	return dir
 }
 
-// earlierProject returns a directory with a copy of the single file that a client was at earlier.Commit.
-func (l language) earlierProject(t *testing.T) (dir string) {
+const earlierDrivers = "test/integration/sidecar/testdata/drivers"
+
+// earlierProject is like project, with the files of earlierFiles.
+func (k clientKind) earlierProject(t *testing.T, files string) (dir string) {
 	t.Helper()
-	dir, file := t.TempDir(), "shoal"+l.extension
-	write(t, dir, file, readEarlier(t, "clients/"+file))
-	// The driver for Node.js imports the package, so let the project be that.
-	write(t, dir, "package.json", `{"name": "shoal-ratelimit", "exports": "./shoal.mjs"}`)
-	return withDrivers(t, dir)
+	dir = filepath.Join(t.TempDir(), "project")
+	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(files, earlierDrivers))))
+	must(t, os.CopyFS(filepath.Join(dir, k.language.installed), os.DirFS(filepath.Join(files, k.language.source))))
+	return dir
 }
 
-// Copies of the earlier clients pass their own tests with today's sidecar. They take no ticket for a
-// turn either.
+// The clients of earlier.Commit get a stream from today's sidecar, and pass their own tests with it.
 func TestEarlierClients(t *testing.T) {
 	t.Parallel()
-	s := startSidecars(t, 1, "rules: {api: 3/day fixed, rows: 100/day fixed, one: 1 concurrent, many: 50 concurrent, paced: 1/2 seconds}")[0]
-	for _, kind := range earlierKinds {
-		t.Run(kind.name, func(t *testing.T) {
-			l := kind.language
-			tests := readEarlier(t, "test/integration/sidecar/testdata/clients/tests"+l.extension)
-			must(t, program.Start(t, l.command(t, l.earlierProject(t), tests, s.env()...)).Wait())
-
-			c := kind.start(t, l.earlierProject(t), s.env()...).newClient(t, fields{})
-			var jobs []*job
-			for range 5 {
-				jobs = append(jobs, c.wait(fields{"rule": "paced", "key": t.Name(), "wait": 60}))
-			}
-			for _, j := range jobs {
-				j.ok()
-			}
-			jobs[0].tookAtLeast(8 * time.Second)
+	files := earlierFiles(t)
+	for _, suite := range []struct{ dir, rules, command string }{
+		{"clients/python", "tests/rules.yaml", "python3 -m unittest"},
+		{"clients/node", "test/rules.yaml", "node --test test/*.test.mjs"},
+	} {
+		t.Run(suite.dir, func(t *testing.T) {
+			dir := filepath.Join(files, suite.dir)
+			s := startSidecars(t, 1, read(t, filepath.Join(dir, suite.rules)))[0]
+			runIn(t, dir, "env", "SHOAL_URL=http://"+s.api, "sh", "-c", suite.command)
 		})
+	}
+	s := startSidecars(t, 1, callersRules)[0]
+	for _, kind := range clientKinds {
+		kind.start(t, kind.earlierProject(t, files), s.env()...).newClient(t, fields{}).awaitStream()
 	}
 }
 
-// callInterval is the time between two calls of a caller, whether or not the first has ended.
-const callInterval = 100 * time.Millisecond
+const (
+	processesOfAKind = 10
+	// longestFailing is how long a process may go on failing after a crash or a freeze.
+	longestFailing = 2 * time.Second
+	// callsInFlight is how many calls of all processes a crash can hit by chance.
+	callsInFlight = 3
+)
 
-// A caller is a client behind a balancer of its own, whose round robin then treats all callers alike.
-type caller struct {
-	name            string
-	client          *client
-	yardstick       *caller // the earlier client behind the same kind of balancer, or nil for that one
-	calls, failures atomic.Int64
-}
-
-// callDuring lets the callers call steadily during a fault, and waits for the end of those calls.
-func callDuring(callers []*caller, fault func()) {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	over := make(chan struct{})
-	defer close(over)
-	for _, c := range callers {
-		c.calls.Store(0)
-		c.failures.Store(0)
-		calls.Go(func() {
-			for tick := time.Tick(callInterval); ; {
-				select {
-				case <-over:
-					return
-				case <-tick:
-				}
-				j := c.client.take(fields{"rule": "api", "key": fmt.Sprint(c.calls.Add(1) % 100)})
-				calls.Go(func() {
-					if j.next().Kind != "ok" {
-						c.failures.Add(1)
-					}
-				})
-			}
-		})
+// startFleet starts the processes of each kind of client.
+func startFleet(t *testing.T, project func(clientKind) string) map[string]*driver {
+	fleet := map[string]*driver{}
+	for _, kind := range clientKinds {
+		dir := project(kind)
+		for i := range processesOfAKind {
+			fleet[fmt.Sprint(kind.name, " ", i)] = kind.start(t, dir)
+		}
 	}
-	fault()
+	return fleet
 }
 
-// Behind a balancer, a fault of one sidecar fails no more calls than with the earlier clients, which had
-// no streams. Each sidecar has each fault in turn, so a client that keeps to one of them would meet it.
+// callersBehind returns a caller in each process of a fleet.
+func callersBehind(t *testing.T, balancer *sidecar, fleet map[string]*driver) (callers []*caller) {
+	for name, d := range fleet {
+		callers = append(callers, &caller{name: name, client: d.newClient(t, fields{"url": "http://" + balancer.api})})
+	}
+	return callers
+}
+
+// Thirty processes call a tier through faults. The yardstick is thirty with the clients of earlier.Commit,
+// which use no stream through a proxy. It needs a machine that is mostly idle.
 func TestFaultsBehindBalancers(t *testing.T) {
-	t.Parallel()
-	sidecars := startSidecars(t, 3, "rules: {api: 1000000/minute}")
-	var callers []*caller
-	for _, b := range balancers30s {
-		add := func(name string, d *driver, yardstick *caller) *caller {
-			c := &caller{name: b.name + ", " + name, client: d.newClient(t, fields{"url": b.start(t, sidecars)}), yardstick: yardstick}
-			c.client.take(fields{"rule": "api", "key": "first"}).ok()
-			callers = append(callers, c)
-			return c
-		}
-		yardsticks := map[language]*caller{}
-		for _, kind := range earlierKinds {
-			yardsticks[kind.language] = add("earlier "+kind.name, kind.start(t, kind.language.earlierProject(t)), nil)
-		}
-		for _, kind := range clientKinds {
-			add(kind.name, kind.start(t, kind.project(t)), yardsticks[kind.language])
-		}
-	}
-
-	restartAfter := func(signal os.Signal) func(*sidecar) {
-		return func(s *sidecar) {
-			_ = s.stop(signal) // reports SIGKILL
-			time.Sleep(3 * time.Second)
-			s.start()
-		}
-	}
-	freeze := func(s *sidecar) {
-		must(t, s.process.Signal(syscall.SIGSTOP))
-		time.Sleep(20 * time.Second) // the clients' timeout is 15 s
-		must(t, s.process.Signal(syscall.SIGCONT))
-	}
-	for name, fault := range map[string]func(*sidecar){"restart": restartAfter(syscall.SIGTERM), "crash": restartAfter(syscall.SIGKILL), "freeze": freeze} {
-		for _, s := range sidecars {
-			callDuring(callers, func() {
-				time.Sleep(2 * time.Second) // HAProxy needs two health checks to notice the previous sidecar
-				fault(s)
-				awaitCluster(t, sidecars)
-			})
+	files := earlierFiles(t)
+	today := startFleet(t, func(kind clientKind) string { return kind.project(t) })
+	before := startFleet(t, func(kind clientKind) string { return kind.earlierProject(t, files) })
+	for _, p := range tierProxies {
+		t.Run(p.name, func(t *testing.T) {
+			sidecars := startSidecars(t, 3, callersRules)
+			balancer := p.start(t, sidecars)
+			callers, yardstick := callersBehind(t, balancer, today), callersBehind(t, p.start(t, sidecars), before)
 			for _, c := range callers {
-				got := c.failures.Load()
-				t.Logf("%s, %s: %d of %d calls have failed", name, c.name, got, c.calls.Load())
-				// The balancers' health checks are up to 0.5 s apart, in which a sidecar gets two calls.
-				// One more may be in flight.
-				if c.yardstick != nil && got > c.yardstick.failures.Load()+3 {
-					t.Errorf("%s, %s: %d calls have failed, want about %d at most", name, c.name, got, c.yardstick.failures.Load())
-				}
+				c.client.awaitStream()
 			}
+			compare := func(name string, fault func()) {
+				callDuring(t, slices.Concat(callers, yardstick), func() {
+					fault()
+					awaitCluster(t, sidecars)
+					awaitSuccesses(t, callers, 20) // HAProxy needs two health checks to notice the sidecar
+				})
+				checkFailures(t, name, callers, yardstick)
+			}
+
+			callDuring(t, callers, func() { restartAll(t, sidecars, callers) })
+			checkNoFailure(t, "a rolling restart", callers)
+
+			// A fault drives all streams from its sidecar, so each of these hits one that has had time to get some.
+			compare("a freeze", func() {
+				s := sidecars[0]
+				must(t, s.process.Signal(syscall.SIGSTOP))
+				time.Sleep(25 * time.Second) // the calls of the first 10 s time out
+				must(t, s.process.Signal(syscall.SIGCONT))
+			})
+			compare("a crash", func() {
+				s := sidecars[1]
+				_ = s.stop(syscall.SIGKILL) // reports the signal
+				time.Sleep(3 * time.Second)
+				s.start()
+			})
+
+			callDuring(t, callers, func() {
+				p.reload(t, balancer)
+				time.Sleep(65 * time.Second) // until all streams of the old worker have ended
+			})
+			checkNoFailure(t, "a reload", callers)
+		})
+	}
+}
+
+// checkFailures checks that the callers fail at most twice as many calls as the yardstick, and each of
+// them only briefly.
+func checkFailures(t *testing.T, fault string, callers, yardstick []*caller) {
+	t.Helper()
+	got, gotPeriod := sumFailures(callers)
+	before, periodBefore := sumFailures(yardstick)
+	t.Logf("%s: %d calls have failed, of one process for up to %v; with the earlier clients %d, for up to %v", fault, got, gotPeriod, before, periodBefore)
+	if got > 2*before+callsInFlight {
+		t.Errorf("%s: %d calls have failed, want at most twice the %d of the earlier clients", fault, got, before)
+	}
+	if gotPeriod > longestFailing {
+		t.Errorf("%s: a process went on failing for %v, want at most %v", fault, gotPeriod, longestFailing)
+	}
+}
+
+// sumFailures returns the number of failed calls, and the longest time between the starts of two that
+// one caller has made.
+func sumFailures(callers []*caller) (count int, period time.Duration) {
+	for _, c := range callers {
+		if failed := c.failures(); len(failed) > 0 {
+			count += len(failed)
+			period = max(period, failed[len(failed)-1].began.Sub(failed[0].began))
 		}
 	}
+	return count, period.Round(time.Millisecond)
 }
