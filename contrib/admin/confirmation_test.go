@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"sync"
@@ -80,7 +81,7 @@ func TestCanceledUrgentActionStaysCanceled(t *testing.T) {
 		for path, f := range map[string]url.Values{"/mode": form("all", "rules", "mode", "off", "until", "1h"), "/end": form("id", s.lastOverride().ID)} {
 			question := s.submit(path, f)
 			page := s.send("GET", question, nil)
-			s.wantResult(s.browse(path, press(page, "canceled")), "plain", "Canceled. Nothing has changed.")
+			s.wantResult(s.browse(path, press(page, "canceled")), "plain", "Canceled. But")
 			s.wantResult(s.send("GET", question, nil), "plain", "Canceled.")
 			s.wantResult(s.browse(path, press(page, "confirmed")), "plain", "Canceled.")
 		}
@@ -235,23 +236,117 @@ func TestCrashAfterConfirm(t *testing.T) {
 	})
 }
 
-// A refund needs the owner, so both clicks report a failure.
-func TestDoubleClickWhileTheOwnerIsFrozen(t *testing.T) {
+// A frozen replica holds a click on Confirm. The operator clicks again, and then the replica thaws.
+func TestClickThatAFrozenReplicaHolds(t *testing.T) {
+	for button, tt := range map[string]struct{ said, late, used string }{
+		"confirmed": {"100 tokens back", "has taken effect once", "900 used"},
+		"canceled":  {"Canceled. Nothing has changed.", "Canceled.", "1,000 used"},
+	} {
+		t.Run(button, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+				pages := pagesOf(c)
+				s, key := pages[1], pages[0].keyOwnedBy(c.Replicas[0])
+				s.use(s.rules[0], key, 1000)
+				link := s.submit("/give", form("rule", "quota", "key", key, "tokens", "100"))
+				question := s.send("GET", link, nil)
+				c.Replicas[2].Pause()
+				page := s.browse("/give", press(question, button))
+				s.want(page, tt.said)
+				s.want(page, degraded)
+				time.Sleep(8 * time.Second)
+				c.Replicas[2].Resume()
+				s.want(pages[2].browse("/give", press(question, "confirmed")), tt.late)
+				page = s.send("GET", link, nil) // Back
+				s.want(page, tt.late)
+				s.want(page, tt.used)
+			})
+		})
+	}
+}
+
+// A replica freezes in the middle of a confirmation, which it finishes afterwards.
+func TestDoubtInvitesNoSecondTry(t *testing.T) {
+	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+		s, thaw := pagesOf(c)[0], make(chan struct{})
+		slow := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: func() []*bucket.Rule { <-thaw; return s.rules }})
+		s.use(s.rules[0], "acme", 1000)
+		question := s.browse("/give", form("rule", "quota", "key", "acme", "tokens", "100"))
+		var click sync.WaitGroup
+		click.Go(func() { slow.submit("/give", press(question, "confirmed")) })
+		time.Sleep(time.Second)
+		link := s.submit("/give", press(question, "canceled"))
+		page := s.send("GET", link, nil)
+		s.wantResult(page, "bad", "can't tell whether this has taken effect, or still will")
+		s.wantNot(page, `name="tokens" value="100"`)
+		close(thaw)
+		click.Wait()
+		s.wantResult(s.send("GET", link, nil), "plain", "has taken effect once")
+	})
+}
+
+// Back shows that the action is no longer possible, so a click that is still on its way must not run.
+func TestInvalidQuestionIsWithdrawn(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.take("acme")
+		link := s.submit("/reset", form("rule", "api@free", "key", "acme"))
+		held := press(s.send("GET", link, nil), "confirmed")
+		s.ask("POST", "/reset", form("rule", "api@free", "key", "acme"))
+		s.wantResult(s.send("GET", link, nil), "bad", "so nothing has changed")
+		s.take("acme")
+		s.wantResult(s.browse("/reset", held), "bad", "was refused")
+	})
+}
+
+// The replica that a split leaves alone takes all entries of a question over, some with their copies.
+func TestCancelHoldsOnBothSidesOfASplit(t *testing.T) {
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
 		pages := pagesOf(c)
-		key := pages[0].keyOwnedBy(c.Replicas[2])
-		pages[0].use(pages[0].rules[0], key, 900)
-		time.Sleep(time.Second)
-		c.Replicas[2].Pause()
-		confirmed := press(pages[0].browse("/give", form("rule", "quota", "key", key, "tokens", "100")), "confirmed")
-		var clicks sync.WaitGroup
-		for _, s := range pages[:2] {
-			clicks.Go(func() { s.wantResult(s.browse("/give", confirmed), "bad", "may or may not have taken effect") })
+		var questions []*httptest.ResponseRecorder
+		for range 20 {
+			questions = append(questions, pages[0].browse("/block", form("rule", "quota", "key", "eve", "until", "1h")))
 		}
-		clicks.Wait()
-		c.Replicas[2].Resume()
+		time.Sleep(time.Second)
+		c.Net.Partition(sim.Hosts(c.Replicas[:2]), sim.Hosts(c.Replicas[2:]))
+		time.Sleep(20 * time.Second)
+		for _, q := range questions {
+			pages[0].wantResult(pages[0].browse("/block", press(q, "canceled")), "plain", "Nothing has changed.")
+			pages[2].wantResult(pages[2].browse("/block", press(q, "confirmed")), "bad", "can't tell")
+		}
+	})
+}
+
+// A refund needs the key's owner. If that freezes after the check, the page can't know the outcome.
+func TestRefundWhileTheOwnerIsFrozen(t *testing.T) {
+	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+		s, owner := pagesOf(c)[0], c.Replicas[2]
+		key := s.keyOwnedBy(owner)
+		s.use(s.rules[0], key, 900)
+		give := form("rule", "quota", "key", key, "tokens", "100")
+		confirmed := press(s.browse("/give", give), "confirmed")
+		time.Sleep(time.Second)
+
+		owner.Pause()
+		page := s.browse("/give", confirmed)
+		s.wantResult(page, "bad", "nothing has changed: the replica that counts this key doesn't answer")
+		s.want(page, degraded)
+		owner.Resume()
 		time.Sleep(10 * time.Second)
-		pages[2].want(pages[2].browse("/peek", form("rule", "quota", "key", key)), "900 used")
+		s.want(s.browse("/peek", form("rule", "quota", "key", key)), "900 used")
+
+		// Freeze it a little later each time, until that falls between the check and the refund.
+		for delay := time.Duration(0); !strings.Contains(page.Body.String(), "may or may not have taken effect"); delay += sim.Latency {
+			if delay > 30*sim.Latency {
+				c.Fatal("no freeze has left a refund in doubt")
+			}
+			confirmed = press(s.browse("/give", give), "confirmed")
+			freeze := time.AfterFunc(delay, owner.Pause)
+			page = s.browse("/give", confirmed)
+			freeze.Stop()
+			owner.Resume()
+			time.Sleep(2 * time.Second)
+		}
+		s.wantResult(page, "bad", "Don't repeat it.")
+		s.wantNot(page, `name="tokens" value="100"`)
 	})
 }
 
@@ -273,7 +368,7 @@ func TestActionsWhileAllOtherReplicasAreFrozen(t *testing.T) {
 		s.wantResult(s.browse("/mode", killSwitch), "warn", "already confirmed")
 		s.wantResult(s.confirm("/end", form("id", s.lastOverride().ID)), "warn", "The override has ended")
 		s.wantResult(s.browse("/mode", killSwitch), "warn", "already confirmed")
-		killSwitch.Set("confirmed", "a ticket that is lost")
+		killSwitch.Set("confirmed", "a question that is lost")
 		s.wantResult(s.browse("/mode", killSwitch), "plain", "already confirmed")
 		if all := s.node.Overrides(); len(all) != 1 || all[0].Ended.IsZero() {
 			c.Errorf("Overrides() = %v, want one kill switch that has ended", all)

@@ -56,31 +56,24 @@ func (a *admin) enforcementOf(known []*bucket.Rule) enforcement {
 }
 
 // problems returns the reasons why limits don't hold.
-func (e enforcement) problems(r cluster.RecentStatus) (problems []string) {
+func (e enforcement) problems(r cluster.RecentStatus) (problems sentences) {
 	if e.hasKillSwitch {
-		return []string{"Limits aren't enforced, because of the kill switch."}
+		return sentences{"Limits aren't enforced, because of the kill switch."}
 	}
 	for _, mode := range []bucket.Mode{bucket.Off, bucket.Shadow} {
-		if names := slices.Compact(e.suspended[mode]); len(names) > 0 {
-			problems = append(problems, fmt.Sprintf("Limits aren't enforced for the rules in mode %v: %s.", mode, abbreviateList(names)))
-		}
+		names := slices.Compact(e.suspended[mode])
+		problems.addIf(len(names) > 0, fmt.Sprintf("Limits aren't enforced for the rules in mode %v: %s.", mode, abbreviateList(names)))
 	}
 	// The page doesn't know every rule, so it also goes by the decisions.
-	if r.Off > 0 && isOngoing(r.OffEpisode, offAlertDelay) && !e.hasOffEnded(r) {
-		problems = append(problems, describeOffDecisions(r))
-	}
+	problems.addIf(r.Off > 0 && isOngoing(r.OffEpisode, offAlertDelay) && !e.hasOffEnded(r), describeOffDecisions(r))
 	return problems
 }
 
 // notices names the rules on trial. It also says that limits hold again, while the requests that
 // passed a rule that was off are recent.
-func (e enforcement) notices(r cluster.RecentStatus) (texts []string) {
-	if names := slices.Compact(e.onTrial); len(names) > 0 {
-		texts = append(texts, "Deployed in shadow mode, which counts but denies nobody: "+abbreviateList(names)+".")
-	}
-	if r.Off > 0 && e.hasOffEnded(r) && len(e.problems(r)) == 0 {
-		texts = append(texts, "Limits are enforced again. "+describeOffDecisions(r))
-	}
+func (e enforcement) notices(r cluster.RecentStatus) (texts sentences) {
+	texts.addIf(len(e.onTrial) > 0, "Deployed in shadow mode, which counts but denies nobody: "+abbreviateList(slices.Compact(e.onTrial))+".")
+	texts.addIf(r.Off > 0 && e.hasOffEnded(r) && len(e.problems(r)) == 0, "Limits are enforced again. "+describeOffDecisions(r))
 	return texts
 }
 

@@ -34,9 +34,9 @@ const maxSchedulingDelay = 200 * time.Millisecond
 // operator has suspended. docs/troubleshooting.md explains the messages.
 type health struct {
 	Title, Tone string
-	Size        string   // cluster size, such as "3 members in 2 zones"
-	Problems    []string // the reasons for the title
-	Notices     []string // issues that aren't urgent
+	Size        string    // cluster size, such as "3 members in 2 zones"
+	Problems    sentences // the reasons for the title
+	Notices     sentences // issues that aren't urgent
 	Past        string
 }
 
@@ -80,13 +80,9 @@ func formatClusterSize(members []cluster.Member, otherAskers int) string {
 }
 
 // fatalProblems returns the reasons why this replica can't share its limits with a cluster.
-func fatalProblems(s *status) (problems []string) {
-	if s.JoinProblem != "" {
-		problems = append(problems, "This replica has not found its cluster: "+s.JoinProblem+".")
-	}
-	if !s.Metrics.Ready {
-		problems = append(problems, "This replica is not ready.")
-	}
+func fatalProblems(s *status) (problems sentences) {
+	problems.addIf(s.JoinProblem != "", "This replica has not found its cluster: "+s.JoinProblem+".")
+	problems.addIf(!s.Metrics.Ready, "This replica is not ready.")
 	return problems
 }
 
@@ -98,80 +94,52 @@ func isOngoing(e cluster.Episode, alertDelay time.Duration) bool {
 }
 
 // decisionProblems returns the reasons why decisions are inexact or slow.
-func decisionProblems(s *status) (problems []string) {
-	if delay := s.Metrics.SchedulingDelay; delay > maxSchedulingDelay {
-		problems = append(problems, fmt.Sprintf("This replica is overloaded, so decisions are slow: its goroutines wait %.1f s for a CPU.", delay.Seconds()))
-	}
+func decisionProblems(s *status) (problems sentences) {
+	delay := s.Metrics.SchedulingDelay
+	problems.addIf(delay > maxSchedulingDelay, fmt.Sprintf("This replica is overloaded, so decisions are slow: its goroutines wait %.1f s for a CPU.", delay.Seconds()))
 	r := s.Recent
 	areManyDegraded := float64(r.Degraded) > maxDegradedShare*float64(r.Decisions)
-	if areManyDegraded && isOngoing(r.DegradedEpisode, degradedAlertDelay) {
-		problems = append(problems, fmt.Sprintf("Limits are inexact: %s of %s in the last 5 minutes were made without the owner of the key.",
-			formatNumber(r.Degraded), pluralize(r.Decisions, "decision")))
-	}
-	if r.QueueFull > 0 {
-		problems = append(problems, "Another replica is too slow: "+pluralize(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
-	}
+	problems.addIf(areManyDegraded && isOngoing(r.DegradedEpisode, degradedAlertDelay),
+		fmt.Sprintf("Limits are inexact: %s of %s in the last 5 minutes were made without the owner of the key.", formatNumber(r.Degraded), pluralize(r.Decisions, "decision")))
+	problems.addIf(r.QueueFull > 0, "Another replica is too slow: "+pluralize(r.QueueFull, "request")+" found its queue full in the last 5 minutes.")
 	wasRecentlyFull := r.FullMemoryEpisode != cluster.Episode{} && r.FullMemoryEpisode.SinceLast <= alertRange
-	if wasRecentlyFull {
-		problems = append(problems, "The memory for buckets is full, so new keys and keys with long logs may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
-	}
+	problems.addIf(wasRecentlyFull, "The memory for buckets is full, so new keys and keys with long logs may be denied early. Raise MaxMemory, or find the client that is sending so many distinct keys.")
 	return problems
 }
 
 // memberProblems returns the connectivity problems between replicas.
-func memberProblems(s *status) (problems []string) {
-	if n := s.Metrics.Unreachable; n > 0 {
-		problems = append(problems, "No answer from "+pluralize(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
-	}
-	if len(s.MaybeCutOff) > 0 {
-		problems = append(problems, "No contact with "+abbreviateList(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, or remove it from Seeds.")
-	}
-	if s.OneWay {
-		problems = append(problems, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")
-	}
+func memberProblems(s *status) (problems sentences) {
+	// Metrics.Unreachable comes too late: the page's own requests to a member fail once it is silent.
+	answers := func(m cluster.Member) bool { return m.Reachable && !m.Silent }
+	n := len(slices.DeleteFunc(slices.Clone(s.Members), answers))
+	problems.addIf(n > 0, "No answer from "+pluralize(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
+	problems.addIf(len(s.MaybeCutOff) > 0, "No contact with "+abbreviateList(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, or remove it from Seeds.")
+	problems.addIf(s.OneWay, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")
 	return problems
 }
 
 // dataProblems returns the problems with this replica's counts, rules and snapshots.
-func dataProblems(s *status) (problems []string) {
-	if s.Recent.Losses > 0 {
-		problems = append(problems, "Counts may have been lost in the last 10 minutes, so some keys may have started with full buckets. The log says why.")
-	}
-	if s.Metrics.RulesFailing {
-		problems = append(problems, "The latest rules failed to load, so the previous ones stay in force. The log has the error.")
-	}
-	if unsaved := s.Metrics.Snapshots.Unsaved; unsaved > 0 {
-		problems = append(problems, "Snapshots have not been saved for "+formatDuration(unsaved)+". The log has the error.")
-	}
+func dataProblems(s *status) (problems sentences) {
+	problems.addIf(s.Recent.Losses > 0, "Counts may have been lost in the last 10 minutes, so some keys may have started with full buckets. The log says why.")
+	problems.addIf(s.Metrics.RulesFailing, "The latest rules failed to load, so the previous ones stay in force. The log has the error.")
+	unsaved := s.Metrics.Snapshots.Unsaved
+	problems.addIf(unsaved > 0, "Snapshots have not been saved for "+formatDuration(unsaved)+". The log has the error.")
 	return problems
 }
 
 // notices returns the issues that need attention but don't currently affect decisions.
-func notices(s *status) (texts []string) {
+func notices(s *status) (texts sentences) {
 	m := &s.Metrics
 	disagreeing := slices.DeleteFunc(slices.Clone(s.Members), func(m cluster.Member) bool { return m.Agrees || !m.Reachable })
-	if len(disagreeing) > 0 {
-		texts = append(texts, "The view of the cluster differs on "+pluralize(len(disagreeing), "member")+".")
-	}
-	if moving := s.Ownership.Sending + s.Ownership.Uncertain; moving > 0 {
-		texts = append(texts, pluralize(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
-	}
-	if s.Recent.SnapshotErrors > 0 {
-		texts = append(texts, "The snapshot storage has failed in the last 5 minutes. The log has the error.")
-	}
-	if m.CopyLag > maxCopyLag {
-		texts = append(texts, "The standbys are "+formatDuration(m.CopyLag)+" behind. A crash of this replica would lose the changes made in that time.")
-	}
-	if s.GossipHealth > maxGossipHealth {
-		texts = append(texts, "This replica answers gossip too late. It is short of CPU, or the network is dropping UDP packets.")
-	}
+	texts.addIf(len(disagreeing) > 0, "The view of the cluster differs on "+pluralize(len(disagreeing), "member")+".")
+	moving := s.Ownership.Sending + s.Ownership.Uncertain
+	texts.addIf(moving > 0, pluralize(moving, "partition")+" on the way to another replica. That usually takes milliseconds.")
+	texts.addIf(s.Recent.SnapshotErrors > 0, "The snapshot storage has failed in the last 5 minutes. The log has the error.")
+	texts.addIf(m.CopyLag > maxCopyLag, "The standbys are "+formatDuration(m.CopyLag)+" behind. A crash of this replica would lose the changes made in that time.")
+	texts.addIf(s.GossipHealth > maxGossipHealth, "This replica answers gossip too late. It is short of CPU, or the network is dropping UDP packets.")
 	hasCertificate := !m.CertificateExpires.IsZero()
-	if hasCertificate && time.Until(m.CertificateExpires) < certificateWarningPeriod {
-		texts = append(texts, "The certificate of this replica is valid only until "+formatDate(m.CertificateExpires)+".")
-	}
-	if m.Panics > 0 {
-		texts = append(texts, pluralize(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack trace.")
-	}
+	texts.addIf(hasCertificate && time.Until(m.CertificateExpires) < certificateWarningPeriod, "The certificate of this replica is valid only until "+formatDate(m.CertificateExpires)+".")
+	texts.addIf(m.Panics > 0, pluralize(m.Panics, "panic")+" in the limiter since this replica started. This is a bug; the log has the stack trace.")
 	return texts
 }
 
@@ -184,12 +152,8 @@ func incidentSummary(s *status) string {
 			degraded += d.Count
 		}
 	}
-	var events []string
-	add := func(n int64, noun, rest string) {
-		if n > 0 {
-			events = append(events, pluralize(n, noun)+rest)
-		}
-	}
+	var events sentences
+	add := func(n int64, noun, rest string) { events.addIf(n > 0, pluralize(n, noun)+rest) }
 	add(int64(len(s.LostMembers)), "member", " crashed or cut off in the last hour")
 	add(degraded, "degraded decision", ", the last one "+formatDuration(s.Recent.DegradedEpisode.SinceLast)+" ago")
 	add(s.Metrics.ForgivenTokens, "token", " not charged")

@@ -21,7 +21,7 @@ func TestFirstLineInAnOverload(t *testing.T) {
 		{recent: cluster.RecentStatus{Decisions: 1000, Degraded: 1, QueueFull: 1}, want: "Degraded"},
 	} {
 		s := status{
-			cluster.Status{Members: make([]cluster.Member, 3), Recent: tt.recent},
+			cluster.Status{Members: []cluster.Member{{Reachable: true}, {Reachable: true}}, Recent: tt.recent},
 			cluster.Metrics{Ready: true, SchedulingDelay: tt.delay, ForgivenTokens: 1},
 		}
 		if h := healthOf(&s, enforcement{}); h.Title != tt.want {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -60,8 +61,8 @@ func TestNoVerdictWithoutTheCustomersLimit(t *testing.T) {
 			idle.want(idle.browse("/peek", form("rule", "tenant", "key", tenant, "limit", tt.limit)), tt.want)
 		}
 		page := idle.browse("/peek", form("key", "big"))
-		idle.want(page, "20 used, 30 left")
-		idle.wantNot(page, "meter bad")
+		idle.want(page, "<span>20 used</span>")
+		idle.wantNot(page, " left")
 		idle.want(idle.confirm("/give", form("rule", "tenant", "key", "big", "tokens", "1")), "50 per hour fixed: from 20 used to 19.")
 		idle.want(idle.browse("/peek", form("key", "nosuchcustomer")), "Check for a typo")
 		idle.ask("POST", "/block", form("rule", "tenant", "key", "big", "until", "1h"))
@@ -162,7 +163,7 @@ func TestEnteredLimitStays(t *testing.T) {
 	page := s.browse("/peek", check)
 	s.want(page, "write the limit as “10 per 1 hour fixed”")
 	s.want(page, `name="own" value="5000" placeholder`)
-	s.want(page, "20 used, 30 left")
+	s.want(page, "20 of the 50 per hour")
 	s.want(s.ask("POST", "/peek", form("key", "big", "limit", "5000")), `"Error":"limit: write the limit as`)
 
 	check.Set("own", "60/hour fixed")
@@ -240,7 +241,61 @@ func TestTopKeyIsJudgedByTheCurrentRule(t *testing.T) {
 		serve("globex", 1)
 		s.want(s.send("GET", "/", nil), "8 of 3 per calendar month")
 		w := s.browse("/peek", form("rule", "api", "exact", "acme"))
-		s.want(w, "Denied: the limit of 3 per calendar month is used up.")
-		s.wantNot(w, "100 per")
+		s.want(w, "The rule&#39;s usual limit is 3 per calendar month.")
+		s.want(w, "Under that limit the key is denied.")
+		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "5")), "warn", "may still be denied")
+		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "1")), "good", "1 token back")
 	})
+}
+
+// The cluster forgets after two days that a rule has customers with their own limits.
+func TestOwnLimitsAfterAWeekend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules = []*bucket.Rule{bucket.MustRule("api", "1000/month calendar")}
+		ownlimit.MarkAsFromFile(s.rules[0])
+		for key, tt := range map[string]struct {
+			limit string
+			used  int64
+		}{"big": {"50000", 20000}, "small": {"100", 100}} {
+			change, _ := bucket.ParseChange(tt.limit + "/month calendar")
+			own, _ := s.rules[0].Apply(change)
+			ownlimit.Report(t.Context(), s.node, own)
+			s.use(own, key, tt.used)
+		}
+		time.Sleep(3 * bucket.Day)
+		for key, fact := range map[string]string{"big": "20,000 of the 50,000", "small": "100 of the 100"} {
+			page := s.browse("/peek", form("key", key))
+			s.want(page, "The key has used "+fact+" per calendar month under which it was last counted.")
+			s.want(page, `name="own"`)
+			s.wantNot(page, "Denied")
+			s.wantNot(page, " left")
+		}
+		s.want(s.send("GET", "/", nil), "100 of 100 per calendar month") // among the top keys
+	})
+}
+
+func TestOwnLimitAfterAnOverride(t *testing.T) {
+	s, serve := withTenants(t)
+	serve("big", 30)
+	s.ask("POST", "/limit", form("rule", "tenant", "key", "big", "limit", "60/hour fixed", "until", "1h"))
+	serve("big", 5)
+	s.want(s.browse("/peek", form("key", "big")), "55 used, 5 left")
+	s.endAll("tenant")
+	page := s.browse("/peek", form("key", "big"))
+	s.want(page, `warn">The key has used 55 of the 60 per hour fixed under which it was last counted.`)
+	s.want(page, "It was last counted under an override that has ended.")
+	s.wantNot(page, " left")
+
+	s.use(bucket.MustRule("tenant", "60/hour fixed"), "ann", 1)
+	s.wantNot(s.browse("/peek", form("key", "ann")), "override that has ended")
+}
+
+// A block decides, but what is left still depends on the customer's limit.
+func TestBlockedKeyWithAnOwnLimit(t *testing.T) {
+	s, _ := withTenants(t)
+	s.ask("POST", "/block", form("rule", "tenant", "key", "big", "until", "1h"))
+	page := s.browse("/peek", form("key", "big"))
+	s.want(page, "Denied: the key is blocked")
+	s.wantNot(page, " left")
 }

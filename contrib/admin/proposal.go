@@ -17,11 +17,13 @@ type action func(ctx context.Context, form url.Values, operator string) (proposa
 
 // A proposal is a validated action that is ready to run.
 type proposal struct {
-	Question string   // confirmation prompt for browsers; "" if the action is read-only
-	Warning  string   // caveat to show with the prompt, or ""
-	Effects  []string // predicted changes, one sentence each
-	run      func() (result, error)
-	record   auditRecord
+	Question string    // confirmation prompt for browsers; "" if the action is read-only
+	Warning  string    // caveat to show with the prompt, or ""
+	Effects  sentences // predicted changes, one sentence each
+	// BlockedFor is the time left of the longest block that the question names; see checkBlock.
+	BlockedFor time.Duration
+	run        func() (result, error)
+	record     auditRecord
 }
 
 // auditRecord describes an action for the log. It omits the key, which may be a credential.
@@ -107,19 +109,13 @@ func (r auditRecord) attrs(form url.Values, done result) (attrs []any) {
 // result is marked as partial if any member didn't confirm, or may be running elsewhere. As in the
 // page's first line, a lost member no longer counts once it has been replaced.
 func (a *admin) successResult(text string, replicas int) result {
-	text += ". It took effect on " + pluralize(replicas, "replica") + "."
 	s := a.node.Status()
 	missing := slices.Concat(s.UnreplacedMembers, s.MaybeCutOff)
 	slices.Sort(missing)
 	silent, lost := len(s.Members)-replicas, len(slices.Compact(missing))
-	if s.OtherAskers > 0 {
-		text += " They pass it on to " + pluralize(s.OtherAskers, "ask-only member") + "."
-	}
-	if silent > 0 {
-		text += " Not confirmed by " + pluralize(silent, "member") + "."
-	}
-	if lost > 0 {
-		text += " Not reached: " + pluralize(lost, "lost member") + "."
-	}
-	return result{Done: text, Replicas: replicas, IsPartial: silent > 0 || lost > 0}
+	texts := sentences{text + ". It took effect on " + pluralize(replicas, "replica") + "."}
+	texts.addIf(s.OtherAskers > 0, "They pass it on to "+pluralize(s.OtherAskers, "ask-only member")+".")
+	texts.addIf(silent > 0, "Not confirmed by "+pluralize(silent, "member")+".")
+	texts.addIf(lost > 0, "Not reached: "+pluralize(lost, "lost member")+".")
+	return result{Done: texts.String(), Replicas: replicas, IsPartial: silent > 0 || lost > 0}
 }

@@ -42,7 +42,7 @@ func TestSlotsAreShownAndFreed(t *testing.T) {
 		s.want(s.browse("/reset", acme), "counts again at its next renewal, and requests that run in a Go service keep their slots")
 		page = s.confirm("/reset", rowForm(page, "reset"))
 		s.wantResult(page, "good", "leases have ended")
-		s.want(page, "2 concurrent: from 2 used to 1.")
+		s.want(page, "Slots: from 2 used to 1.")
 		s.want(page, "Allowed: 1 of 2 slots are in use.")
 
 		lower := rowForm(page, "limit")
@@ -70,5 +70,6 @@ func TestSlotsUnderOwnLimits(t *testing.T) {
 			s.wantNot(page, "3 of 2")
 		}
 		s.want(s.browse("/peek", acme), "The rule&#39;s usual limit is 2 concurrent.")
+		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 3 used to 0.", "A lease whose holder still runs counts again at its next renewal, and requests that run in a Go service keep their slots.")
 	})
 }

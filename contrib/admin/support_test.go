@@ -169,7 +169,7 @@ func TestDenialsComeFirst(t *testing.T) {
 		if want := []string{`"search" open`, `"api@free" open`, `"api@gold"`}; !slices.Equal(order, want) {
 			s.Errorf("got %q, want %q", order, want)
 		}
-		s.want(page, `warn">This applies only if the customer has this plan. Denied: the limit of 1,000 per calendar month (quota) is used up.`)
+		s.want(page, "Under that limit the key is denied.")
 		s.wantNot(page, "Nothing is known")
 
 		mistyped := s.browse("/peek", form("key", "amce"))
@@ -227,12 +227,12 @@ func TestUnblockEndsBothKindsOfBlocks(t *testing.T) {
 }
 
 func TestResetSaysWhichBlocksEnd(t *testing.T) {
-	const ends, stays, mayEnd = "The reset ends a ban that the service has set, with 2 h left.", "This stays, until you unblock the key", "If the service has also banned"
+	const ends, stays, mayEnd = "This ends a ban that the service has set, with 2 h left.", "This stays, until you unblock the key", "If the service has also banned"
 	for block, want := range map[string][]string{"": {ends}, "1h": {ends, stays}, "3h": {stays, mayEnd}} {
 		withPlans(t, func(s *server) {
 			eve := form("rule", "api@free", "key", "eve", "until", block)
 			s.take("eve")
-			s.wantNot(s.browse("/reset", eve), "reset ends")
+			s.wantNot(s.browse("/reset", eve), "a ban")
 			s.ask("POST", "/block", eve) // refused without an end
 			if err := s.node.Block(s.Context(), s.rules[0], "eve", 2*time.Hour); err != nil {
 				s.Fatal(err)
@@ -246,6 +246,51 @@ func TestResetSaysWhichBlocksEnd(t *testing.T) {
 				s.Errorf("with a block of %q, take() after the reset is allowed: %t", block, got)
 			}
 		})
+	}
+}
+
+func TestLongerOfTwoBlocksCounts(t *testing.T) {
+	withPlans(t, func(s *server) {
+		eve := form("rule", "api@free", "key", "eve", "until", "1h", "tokens", "1")
+		s.take("eve")
+		s.ask("POST", "/block", eve)
+		if err := s.node.Block(s.Context(), s.rules[0], "eve", 30*bucket.Day); err != nil {
+			s.Fatal(err)
+		}
+		for _, path := range []string{"/peek", "/give"} {
+			s.want(s.ask("POST", path, eve), "the key is blocked for 30 days.")
+		}
+		question := s.browse("/unblock", eve)
+		s.want(question, "This ends: one key is blocked until")
+		s.want(question, "This ends a ban that the service has set, with 30 days left.")
+	})
+}
+
+// The service bans a key while the operator reads a question that doesn't name that ban.
+func TestNewBanBringsANewQuestion(t *testing.T) {
+	for _, path := range []string{"/reset", "/unblock"} {
+		for _, earlierBan := range []time.Duration{0, time.Hour} {
+			withPlans(t, func(s *server) {
+				ban := func(d time.Duration) {
+					if err := s.node.Block(s.Context(), s.rules[0], "eve", d); err != nil {
+						s.Fatal(err)
+					}
+				}
+				s.take("eve")
+				ban(earlierBan)
+				first := press(s.browse(path, form("rule", "api@free", "key", "eve")), "confirmed")
+				ban(bucket.Day)
+				page := s.browse(path, first)
+				s.wantResult(page, "warn", "nothing has changed: the key was blocked after you were asked")
+				s.want(page, "This ends a ban that the service has set, with 24 h left.")
+				s.wantResult(s.browse(path, first), "bad", "was refused")
+				if s.take("eve").Allowed {
+					s.Errorf("%s has ended a ban that its question didn't name", path)
+				}
+				time.Sleep(time.Minute)
+				s.wantResult(s.browse(path, press(page, "confirmed")), "good", "It took effect")
+			})
+		}
 	}
 }
 
@@ -277,6 +322,17 @@ func TestResetAndGiveNeedThePlan(t *testing.T) {
 			s.want(s.ask("POST", path, form("rule", "api", "key", "tom", "tokens", "1")), "one of api@free, api@gold, api@trial")
 		}
 		s.want(s.ask("POST", "/reset", form("rule", "api@trial", "key", "tom")), "5 per hour: from 5 used to 0.")
+	})
+}
+
+func TestPlansWithTheSameLimits(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.rules = append(s.rules, bucket.MustRule("api", "5/hour"))
+		s.use(s.rules[2], "tom", 5)
+		s.ask("POST", "/mode", form("rule", "api@trial", "all", "keys", "mode", "off", "until", "1h"))
+		tom := form("rule", "api", "text", s.rules[3].Text(), "exact", "tom", "tokens", "1") // as the page sends it
+		s.wantResult(s.confirm("/give", tom), "good", "1 token back")
+		s.wantResult(s.confirm("/reset", tom), "good", "all its tokens")
 	})
 }
 
