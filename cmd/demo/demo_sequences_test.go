@@ -115,6 +115,21 @@ func TestLogShowsTheSumOfASplit(t *testing.T) {
 	v.awaitLine("the cluster has counted 900")
 }
 
+// The sum is short if the frozen replica has the customer's count, which depends on the key.
+func TestSplitDuringAFreeze(t *testing.T) {
+	size.Long(t)
+	t.Parallel()
+	v := newVisitor(t)
+	v.press("freeze replica-3")
+	v.press("split")
+	v.awaitLine("now uses 300 on side A and 400 on side B")
+	v.press("heal")
+	v.awaitLine("the cluster has counted")
+	if log := v.state().log(); !strings.Contains(log, "counted 900") && !strings.Contains(log, "because replica-3 was frozen") {
+		t.Errorf("want the whole sum, or a reason that names the freeze:\n%s", log)
+	}
+}
+
 func TestLogSaysWhyASumIsMissingOrShort(t *testing.T) {
 	size.Long(t)
 	t.Parallel()
@@ -122,6 +137,8 @@ func TestLogSaysWhyASumIsMissingOrShort(t *testing.T) {
 	for name, steps := range map[string][]string{
 		"a split during a failover": {"kill replica-3", "split", "no sum to show: the replicas were still changing"},
 		"a short split":             {"split", "heal", "no sum to show: the split ended before"},
+		"an empty side":             {"split", "kill replica-3", "no sum to show: side B has no replica"},
+		"the next split":            {"split", "now uses 300 on side A", "heal", "split", "no sum to show: the next split began"},
 		"a lost side":               {"split", "now uses 300 on side A", "kill replica-3", "heal", "because the counts of side B were lost"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -19,13 +19,14 @@ type logLine struct {
 // story follows the commands in the dashboard's log, and judges whether the other lines can have
 // happened. It shares no code with the dashboard.
 type story struct {
-	commands int
-	isLive   map[string]bool    // by replica; false once it is stopped or killed
-	isFrozen map[string]bool    // by replica
-	farSide  []string           // the replicas that a split has cut off, or nil
-	open     map[string]logLine // by replica or "network": the latest command, until it has an outcome
-	hasQuota bool               // the log has told of the quota of the latest split
-	hadPeer  map[string]bool    // by replica: it could reach another at some time since its latest command
+	commands  int
+	isLive    map[string]bool    // by replica; false once it is stopped or killed
+	isFrozen  map[string]bool    // by replica
+	farSide   []string           // the replicas that a split has cut off, or nil
+	open      map[string]logLine // by replica or "network": the latest command, until it has an outcome
+	hasQuota  bool               // the log has told of the quota of the latest split
+	isTelling bool               // the log has begun to tell of a quota, and owes a last line
+	hadPeer   map[string]bool    // by replica: it could reach another at some time since its latest command
 }
 
 func newStory(replicas int) *story {
@@ -71,6 +72,9 @@ func (s *story) read(line logLine) error {
 	case "freeze":
 		s.isFrozen[subject] = true
 	case "split":
+		if s.isTelling {
+			return errors.New("the quota of the last split has no last line")
+		}
 		live := s.live()
 		s.hasQuota = false
 		s.farSide, s.open["network"] = live[(len(live)+1)/2:], line
@@ -127,11 +131,13 @@ func (s *story) judge(line logLine) error {
 	case says("share the limit again"):
 		return s.close(line, "heal", "network")
 	case says("will use more once"), says("no sum to show"):
-		return require(!s.hasQuota, "both sides have used the quota")
+		s.isTelling = says("will use more once")
+		return require(!s.hasQuota || says("the next split began"), "both sides have used the quota")
 	case says("a customer with 1000/day"):
 		s.hasQuota = true
 		return nil
 	case says("the cluster has counted"):
+		s.isTelling = false
 		counted, err := strconv.Atoi(regexp.MustCompile(`counted (\d+)`).FindStringSubmatch(line.Text)[1])
 		return errors.Join(err, require(s.hasQuota && !s.isSplit(), "no split with a quota has ended"),
 			require(counted <= 900, "only 900 were used"), require(says("because") == (counted < 900), "only a short sum needs a reason"))

@@ -4,6 +4,7 @@ import (
 	"html"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -34,6 +35,26 @@ func TestPageShowsTheSource(t *testing.T) {
 				t.Fatalf("%s doesn't have this line, or not in this order:\n%s", file, line)
 			}
 			rest = after
+		}
+	}
+}
+
+// A tutorial's text and its buttons have the same order, so its code must have that order too.
+func TestRoutesAreInTheOrderOfTheButtons(t *testing.T) {
+	page, err := os.ReadFile("../internal/dashboard/page/tutorials.html")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, section := range strings.Split(string(page), "<section")[1:] {
+		code, buttons, _ := strings.Cut(section, `class="requests"`)
+		var positions []int
+		for _, route := range regexp.MustCompile(`"[A-Z]+ (/[\w/-]+)"`).FindAllStringSubmatch(code, -1) {
+			if button := regexp.MustCompile(` /\w+` + route[1]).FindStringIndex(buttons); button != nil {
+				positions = append(positions, button[0])
+			}
+		}
+		if !slices.IsSorted(positions) {
+			t.Errorf("the routes and the buttons differ in their order:%s", section)
 		}
 	}
 }

@@ -25,10 +25,10 @@ func Tutorial(l bucket.Limiter, client httpmw.Key) http.Handler {
 	group := limits.Rule("tutorial group", "1/second fixed", httpmw.PerRoute())
 	own := limits.Rule("tutorial resource", "1 per 10 second fixed")
 	mux := http.NewServeMux()
-	mux.Handle("GET /test", text("Hello, World!"))
 	mux.Handle("POST /resource/test", own.Wrap(message("This was a POST")))
 	mux.Handle("GET /resource/test", own.Wrap(message("This was a GET")))
 	mux.Handle("GET /resource/other", group.Wrap(message("This is another")))
+	mux.Handle("GET /test", text("Hello, World!"))
 	mux.Handle("GET /resource/third", group.Wrap(message("This is a third")))
 	return preferHTML(mux)
 }

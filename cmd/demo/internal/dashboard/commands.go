@@ -161,9 +161,7 @@ func (d *Dashboard) split(r *http.Request, _ []byte) (any, error) {
 			return line{}, err
 		}
 		d.endSplitQuota() // of an earlier split, which may not have settled
-		ctx, cancel := context.WithCancel(d.ctx)
-		d.endSplitQuota = cancel
-		d.running.Go(func() { quota.follow(ctx) })
+		d.endSplitQuota = quota.start()
 		return line{"split", "network split"}, nil
 	})
 }

@@ -96,8 +96,8 @@ type Dashboard struct {
 	events   events
 	chart    chart
 
-	endSplitQuota context.CancelFunc // stops following the latest splitQuota
-	splitNews     string             // the last line that a splitQuota has told
+	endSplitQuota func() // stops following the latest splitQuota
+	splitNews     string // the last line that a splitQuota has told
 }
 
 // New returns a Dashboard that polls c until Close is called.

@@ -213,7 +213,7 @@ func (j *journal) reportNetwork(o observation, now time.Duration) []line {
 	}
 	switch first, second := o.side(0), o.side(1); {
 	case !j.network.isPending:
-	case o.isSplit() && min(len(first), len(second)) == 0:
+	case o.emptySide() != "":
 		j.network.isPending = false // one side has ended before it could decide alone
 	case o.unity() == settled:
 		return []line{j.network.finish(now, "all replicas share the limit again")}

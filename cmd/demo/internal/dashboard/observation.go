@@ -48,6 +48,26 @@ func (o observation) sidesDecideAlone() bool {
 	return o.side(0).hasConverged() && o.side(1).hasConverged()
 }
 
+// emptySide returns the name of a side of the split that has no replica, or "".
+func (o observation) emptySide() string {
+	for side := range 2 {
+		if o.isSplit() && len(o.side(side)) == 0 {
+			return sideName(side)
+		}
+	}
+	return ""
+}
+
+func sideName(side int) string { return "AB"[side : side+1] }
+
+// frozenReplica returns the name of a frozen replica, or "".
+func (o observation) frozenReplica() string {
+	if i := slices.IndexFunc(o.replicas, func(r replicaState) bool { return r.Frozen }); i >= 0 {
+		return o.replicas[i].status.Name
+	}
+	return ""
+}
+
 // unity says how far the replicas are one cluster.
 type unity string
 

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,14 +28,16 @@ type splitQuota struct {
 	*Dashboard
 	rule      *bucket.Rule
 	customer  string
-	isCharged bool // tokensBefore are counted
+	isCharged bool   // tokensBefore are counted
+	frozen    string // the last replica that was seen frozen, or ""
+	hasEnded  bool   // the log has the last line; mu guards it
 }
 
 // newSplitQuota returns the quota of a new customer. If the cluster has settled, it charges what they
 // use before the split.
-func (d *Dashboard) newSplitQuota(ctx context.Context) splitQuota {
-	q := splitQuota{Dashboard: d, rule: bucket.MustRule("split quota", "1000/day fixed"), customer: d.now().String()}
-	o := d.lastObserved()
+func (d *Dashboard) newSplitQuota(ctx context.Context) *splitQuota {
+	q := &splitQuota{Dashboard: d, rule: bucket.MustRule("split quota", "1000/day fixed"), customer: d.now().String()}
+	o := q.observe()
 	q.isCharged = o.unity() == settled && q.take(ctx, o.side(0), tokensBefore)
 	if q.isCharged {
 		time.Sleep(2 * promise.CopyDelay) // or only the owner's side would know of the charge
@@ -42,22 +45,41 @@ func (d *Dashboard) newSplitQuota(ctx context.Context) splitQuota {
 	return q
 }
 
-// follow uses the quota on both sides, and tells its count after the split, or why there is none. It
-// ends early if ctx ends.
-func (q splitQuota) follow(ctx context.Context) {
+// start follows the quota in the background. It returns a function that gives up, for the next split.
+// The caller of both holds mu.
+func (q *splitQuota) start() (giveUp func()) {
+	ctx, cancel := context.WithCancel(q.ctx)
+	q.running.Go(func() {
+		last := q.follow(ctx)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if ctx.Err() == nil {
+			q.end(last)
+		}
+	})
+	return func() {
+		cancel()
+		q.end("no sum to show: the next split began before the counts were added up")
+	}
+}
+
+// follow uses the quota on both sides, and returns its count after the split, or why there is none,
+// as a line for the log. It ends early if ctx ends.
+func (q *splitQuota) follow(ctx context.Context) string {
 	if !q.isCharged {
-		q.tell(ctx, "no sum to show: the replicas were still changing when the split began; end it, and split again once they have settled")
-		return
+		return "no sum to show: the replicas were still changing when the split began; end it, and split again once they have settled"
 	}
 	q.tell(ctx, "a customer with 1000/day has used %d, and will use more once each side decides on its own", tokensBefore)
-	apart := q.await(ctx, func(o observation) bool { return !o.isSplit() || o.sidesDecideAlone() })
-	if !apart.isSplit() {
-		q.tell(ctx, "no sum to show: the split ended before each side decided on its own, which can take 10 s or more after a crash")
-		return
-	}
-	if !q.take(ctx, apart.side(0), tokensOnA) || !q.take(ctx, apart.side(1), tokensOnB) {
-		q.tell(ctx, "no sum to show: one side had no replica that could serve the customer")
-		return
+	apart := q.await(ctx, func(o observation) bool {
+		return !o.isSplit() || o.emptySide() != "" || o.sidesDecideAlone() && o.frozenReplica() == ""
+	})
+	switch {
+	case !apart.isSplit():
+		return "no sum to show: the split ended before each side decided on its own, which can take 10 s or more after a crash or a freeze"
+	case apart.emptySide() != "":
+		return "no sum to show: side " + apart.emptySide() + " has no replica"
+	case !q.take(ctx, apart.side(0), tokensOnA) || !q.take(ctx, apart.side(1), tokensOnB):
+		return "no sum to show: one side had no replica that could serve the customer"
 	}
 	q.tell(ctx, "a customer with 1000/day had used %d before the split, and now uses %d on side A and %d on side B", tokensBefore, tokensOnA, tokensOnB)
 
@@ -68,28 +90,33 @@ func (q splitQuota) follow(ctx context.Context) {
 		used, isKnown = q.used(ctx, o)
 		return isKnown && (used == allTokens || time.Now().After(deadline))
 	})
-	q.tell(ctx, "the customer with 1000/day has used %d + %d + %d, and the cluster has counted %d%s", tokensBefore, tokensOnA, tokensOnB, used, explainSum(used, apart, merged))
+	return fmt.Sprintf("the customer with 1000/day has used %d + %d + %d, and the cluster has counted %d%s", tokensBefore, tokensOnA, tokensOnB, used, q.explainSum(used, apart, merged))
 }
 
 // explainSum returns the end of a sentence that says why tokens are missing from the sum, or "". The
 // observations are from the split, and from after it.
-func explainSum(used int64, apart, merged observation) string {
+func (q *splitQuota) explainSum(used int64, apart, merged observation) string {
 	if used >= allTokens {
 		return ""
 	}
 	for side, tokens := range []int64{tokensOnA, tokensOnB} {
 		if hasSurvivor := slices.ContainsFunc(apart.side(side), merged.has); !hasSurvivor && used <= allTokens-tokens {
-			return fmt.Sprintf(", because the counts of side %c were lost with its replicas", "AB"[side])
+			return ", because the counts of side " + sideName(side) + " were lost with its replicas"
 		}
 	}
-	if slices.ContainsFunc(apart.replicas, func(r replicaState) bool { return r.Killed() }) {
+	switch {
+	case slices.ContainsFunc(apart.replicas, func(r replicaState) bool { return r.Killed() }):
 		return ", because a replica crashed meanwhile, and Shoal adds up only what it is sure of"
+	case q.frozen != "":
+		// If that was the owner, its standby has charged tokensBefore. The owner may have got the same
+		// request before the split, so the merge leaves it out.
+		return ", because " + q.frozen + " was frozen meanwhile, and Shoal adds up only what it is sure of"
 	}
 	return ", because Shoal adds up only what it is sure of"
 }
 
 // take charges tokens at a replica of g, and reports whether they were allowed.
-func (q splitQuota) take(ctx context.Context, g group, tokens int64) bool {
+func (q *splitQuota) take(ctx context.Context, g group, tokens int64) bool {
 	r, ok := g.anyReady()
 	if !ok {
 		return false
@@ -98,7 +125,7 @@ func (q splitQuota) take(ctx context.Context, g group, tokens int64) bool {
 	return err == nil && d.Allowed
 }
 
-func (q splitQuota) used(ctx context.Context, o observation) (tokens int64, ok bool) {
+func (q *splitQuota) used(ctx context.Context, o observation) (tokens int64, ok bool) {
 	r, ok := group(o.replicas).anyReady()
 	if !ok {
 		return 0, false
@@ -111,9 +138,9 @@ func (q splitQuota) used(ctx context.Context, o observation) (tokens int64, ok b
 }
 
 // await returns the first observation for which done is true, or the latest one when ctx ends.
-func (q splitQuota) await(ctx context.Context, done func(observation) bool) observation {
+func (q *splitQuota) await(ctx context.Context, done func(observation) bool) observation {
 	for {
-		o := q.lastObserved()
+		o := q.observe()
 		if done(o) {
 			return o
 		}
@@ -125,20 +152,35 @@ func (q splitQuota) await(ctx context.Context, done func(observation) bool) obse
 	}
 }
 
-// tell adds a line to the log, and shows it beside the replicas, unless ctx has ended.
-func (q splitQuota) tell(ctx context.Context, format string, args ...any) {
+// observe returns the latest observation, and notes a frozen replica.
+func (q *splitQuota) observe() observation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if l := effect(format, args...); ctx.Err() == nil {
-		q.events.add(q.now(), l.kind, l.text)
-		q.splitNews = l.text
+	q.frozen = cmp.Or(q.observed.frozenReplica(), q.frozen)
+	return q.observed
+}
+
+// tell shows a line, unless ctx has ended.
+func (q *splitQuota) tell(ctx context.Context, format string, args ...any) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if ctx.Err() == nil {
+		q.show(effect(format, args...))
 	}
 }
 
-func (d *Dashboard) lastObserved() observation {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.observed
+// end shows the last line, unless there is one already. mu is held.
+func (q *splitQuota) end(text string) {
+	if !q.hasEnded {
+		q.hasEnded = true
+		q.show(effect("%s", text))
+	}
+}
+
+// show adds a line to the log, and shows it beside the replicas. mu is held.
+func (q *splitQuota) show(l line) {
+	q.events.add(q.now(), l.kind, l.text)
+	q.splitNews = l.text
 }
 
 func (g group) anyReady() (_ replicaState, ok bool) {
