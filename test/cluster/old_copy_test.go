@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -18,12 +19,7 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				rule := bucket.MustRule("quota", "100/day")
 				requester, replaced, owner := s.Replicas[requester], s.Replicas[0], s.Replicas[2]
-				var keys []string
-				for i := 0; len(keys) < 4; i++ {
-					if l := owner.Locate(rule, fmt.Sprint(i)); l.Owner == owner.Name() && l.Standby == replaced.Name() {
-						keys = append(keys, fmt.Sprint(i))
-					}
-				}
+				keys := keysWith(rule, owner, replaced, 4)
 				usedUp, blocked, free, nearlyUsedUp := keys[0], keys[1], keys[2], keys[3]
 				s.Net.Hush(owner.Host, replaced.Host)
 				for range 50 {
@@ -58,4 +54,48 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The old copy admits a request, and the current one denies it. The owner gets a report of each, and
+// must take the charge back, even though the key is in debt and the caller could have waited.
+func TestRefusalAfterAnOldCopyCostsNothing(t *testing.T) {
+	sim.Long(t)
+	for _, method := range []string{"Take", "Wait"} {
+		for requester, name := range []string{"the replaced standby", "its substitute"} {
+			t.Run(method+" at "+name, func(t *testing.T) {
+				sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+					rule := bucket.MustRule("quota", "100/day")
+					requester, replaced, owner := s.Replicas[requester], s.Replicas[0], s.Replicas[2]
+					key := keysWith(rule, owner, replaced, 1)[0]
+					s.Net.Hush(owner.Host, replaced.Host)
+					for range 50 {
+						owner.MustTake(rule, key, 2)
+						time.Sleep(100 * time.Millisecond)
+					}
+					time.Sleep(time.Second)
+					s.Kill(owner)
+					ask := map[string]func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error){"Take": requester.Take, "Wait": requester.Wait}[method]
+					for range 3 {
+						if d, _ := ask(s.Context(), rule, key, 10); d.Allowed {
+							s.Errorf("%s() = %+v, want a refusal", method, d)
+						}
+					}
+					time.Sleep(10 * time.Second)
+					if u, err := requester.Usage(s.Context(), rule, key); err != nil || u.Limits[0].Used != 100 {
+						s.Errorf("Usage() = %+v, %v; want 100 used", u.Limits, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// keysWith returns n keys that have the given owner and standby.
+func keysWith(rule *bucket.Rule, owner, standby *sim.Replica, n int) (keys []string) {
+	for i := 0; len(keys) < n; i++ {
+		if l := owner.Locate(rule, fmt.Sprint(i)); l.Owner == owner.Name() && l.Standby == standby.Name() {
+			keys = append(keys, fmt.Sprint(i))
+		}
+	}
+	return keys
 }
