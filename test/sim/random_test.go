@@ -64,19 +64,23 @@ type group struct {
 }
 
 var groups = []group{
-	// These have ten times the usual resting keys, and a further fault can cost one burst a tenth of them.
-	{name: "with a small replica", kinds: []string{"small replica"}, lost: 3, extra: 1, over: 0.5, early: 0.5, forgotten: 6},
 	// These split the cluster for most of a burst. 40 bursts measured 2.7, 0.1, 2.1, 1.1 and 0.
 	{name: "with workers on both sides", kinds: []string{"steady delay", "holders split"}, lost: 4, extra: 0.5, over: 3, early: 1.5, forgotten: 3},
 	{name: "of the other seeds", lost: 3, extra: 1, over: 0.5, early: 0.5, forgotten: 3},
 }
 
+// forgottenWithSmallReplica is the budget for the resting keys of all seeds with a small replica. They
+// have ten times the usual resting keys, and a further fault can cost one burst a tenth of them. Their
+// other costs are usual, and count in their groups.
+const forgottenWithSmallReplica = 6
+
 // groupOf returns the index of a schedule's group.
 func groupOf(s sim.Schedule) int {
-	events := slices.Concat(s.Bursts...)
-	return slices.IndexFunc(groups, func(g group) bool {
-		return g.kinds == nil || slices.ContainsFunc(events, func(e sim.Event) bool { return slices.Contains(g.kinds, e.Kind) })
-	})
+	return slices.IndexFunc(groups, func(g group) bool { return g.kinds == nil || hasEvent(s, g.kinds...) })
+}
+
+func hasEvent(s sim.Schedule, kinds ...string) bool {
+	return slices.ContainsFunc(slices.Concat(s.Bursts...), func(e sim.Event) bool { return slices.Contains(kinds, e.Kind) })
 }
 
 // search adds up the results of many seeds.
@@ -84,15 +88,21 @@ type search struct {
 	mu     sync.Mutex
 	failed bool
 	costs  []sim.Cost // of the bursts with a fault, for each group
+	// withSmallReplica has the resting keys of those bursts that have a small replica, which costs omits.
+	withSmallReplica sim.Cost
 }
 
 func (s *search) add(schedule sim.Schedule, r sim.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failed = s.failed || len(r.Violations) > 0
-	cost := &s.costs[groupOf(schedule)]
-	cost.Add(r.Costs[sim.OneFault])
+	cost := r.Costs[sim.OneFault]
 	cost.Add(r.Costs[sim.OverlappingFaults])
+	if hasEvent(schedule, "small replica") {
+		s.withSmallReplica.Add(sim.Cost{Bursts: cost.Bursts, Forgotten: cost.Forgotten, Resting: cost.Resting})
+		cost.Forgotten, cost.Resting = 0, 0
+	}
+	s.costs[groupOf(schedule)].Add(cost)
 }
 
 func (s *search) hasFailed() bool {
@@ -107,28 +117,29 @@ func (s *search) checkBudgets(t *testing.T) {
 			groups[i].checkBudget(t, cost)
 		}
 	}
+	if cost := s.withSmallReplica; cost.Bursts > 0 {
+		t.Logf("faults with a small replica: %+v", cost)
+		checkShare(t, "resting keys forgotten", cost.Forgotten, cost.Resting, forgottenWithSmallReplica, cost.Bursts)
+	}
 }
 
-// checkBudget judges the cost of all seeds of the group together. One burst can lose all of its
-// counts, so a small search gets a larger share.
+// checkBudget judges the cost of all seeds of the group together.
 func (g group) checkBudget(t *testing.T, cost sim.Cost) {
 	t.Logf("faults %s: %+v", g.name, cost)
-	for _, b := range []struct {
-		name        string
-		part, whole int64
-		percent     float64
-	}{
-		{"tokens served but not charged", cost.Lost, cost.Served, g.lost},
-		{"tokens charged but not served", cost.Extra, cost.Served, g.extra},
-		{"calls admitted over the limit", cost.Over + cost.Slots, cost.Calls, g.over},
-		{"calls denied early", cost.Early, cost.Calls, g.early},
-		{"resting keys forgotten", cost.Forgotten, cost.Resting, g.forgotten},
-	} {
-		got, budget := 100*float64(b.part)/float64(max(1, b.whole)), b.percent+100/float64(cost.Bursts)
-		t.Logf("%s: %.2f %%, with a budget of %.2f %%", b.name, got, budget)
-		if got > budget {
-			t.Errorf("too many %s; with -v, each seed shows its cost", b.name)
-		}
+	checkShare(t, "tokens served but not charged", cost.Lost, cost.Served, g.lost, cost.Bursts)
+	checkShare(t, "tokens charged but not served", cost.Extra, cost.Served, g.extra, cost.Bursts)
+	checkShare(t, "calls admitted over the limit", cost.Over+cost.Slots, cost.Calls, g.over, cost.Bursts)
+	checkShare(t, "calls denied early", cost.Early, cost.Calls, g.early, cost.Bursts)
+	checkShare(t, "resting keys forgotten", cost.Forgotten, cost.Resting, g.forgotten, cost.Bursts)
+}
+
+// checkShare checks that part is at most some percent of whole. One burst can lose all of its counts,
+// so a search with few bursts gets a larger share.
+func checkShare(t *testing.T, name string, part, whole int64, percent float64, bursts int64) {
+	got, budget := 100*float64(part)/float64(max(1, whole)), percent+100/float64(bursts)
+	t.Logf("%s: %.2f %%, with a budget of %.2f %%", name, got, budget)
+	if got > budget {
+		t.Errorf("too many %s; with -v, each seed shows its cost", name)
 	}
 }
 
