@@ -29,3 +29,11 @@ func (s *Store) WithoutAnyRoom(f func()) {
 	defer s.usedBytes.Add(-int64(s.maxBytes))
 	f()
 }
+
+// ChangedBuckets returns the length of the lists for Changes. The store must not be in use.
+func (s *Store) ChangedBuckets() (n int) {
+	for i := range s.shards {
+		n += len(s.shards[i].changed)
+	}
+	return n
+}
