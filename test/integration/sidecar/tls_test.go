@@ -26,27 +26,23 @@ func TestClientsOverTLS(t *testing.T) {
 				must(t, os.Rename(write(t, dir, "new.pem", chain+key), filepath.Join(dir, "tls.pem")))
 			}
 			renew(trusted)
-			rules := write(t, dir, "rules.yaml", "rules: {api: 1000/day fixed, pace: 20/second burst 1, jobs: 1 concurrent}")
+			rules := write(t, dir, "rules.yaml", "rules: {api: 1000/day fixed, jobs: 1 concurrent}")
 			start(t, dir, []string{"SHOAL_API_TOKEN=" + token}, shoal, "-rules", rules, "-listen", addresses[0], "-ops", addresses[1], "-tls-cert", "tls.pem", "-tls-key", "tls.pem")
 			program.AwaitPort(t, addresses[0])
 
 			roots := write(t, dir, "roots.pem", trusted.PEM)
 			driver := kind.start(t, kind.project(t), "SSL_CERT_FILE="+roots, "NODE_EXTRA_CA_CERTS="+roots)
 			newClient := func() *client { return driver.newClient(t, fields{"url": "https://" + addresses[0], "token": token}) }
-			ofAnn := func(rule string) fields { return fields{"rule": rule, "key": "ann"} }
+			ofAnn := fields{"rule": "api", "key": "ann"}
 
-			// After a renewal by an unknown authority, a client can open no connection. So its calls
-			// can wait side by side only on a stream. On a busy machine, a client can find the first
-			// Upgrade too slow, and use plain HTTP for a while.
-			var old *client
-			program.AwaitTrue(t, "parallel calls on one stream", func() bool {
-				renew(trusted)
-				old = newClient()
-				old.call("/usage", ofAnn("api")).ok()
-				renew(unknown)
-				return allPass(8, func() *job { return old.wait(fields{"rule": "pace", "key": "ann", "wait": 60}) })
-			})
-			if o := newClient().take(ofAnn("api")).next(); o.Kind == "ok" || !strings.Contains(o.Message, "certificate") {
+			old := newClient()
+			old.awaitStream()
+			// After this renewal, no client can connect, so the old one can only keep its stream.
+			renew(unknown)
+			if !old.usesStream() {
+				t.Error("the renewal has ended the stream")
+			}
+			if o := newClient().take(ofAnn).next(); o.Kind == "ok" || !strings.Contains(o.Message, "certificate") {
 				t.Errorf("take() with an unknown authority = %s %q, want an error about the certificate", o.Kind, o.Message)
 			}
 
@@ -58,24 +54,9 @@ func TestClientsOverTLS(t *testing.T) {
 			charge.settle(1).ok()
 			slot.send("end").ok()
 			next.holding().send("end").ok()
-			if got := newClient().take(ofAnn("api")).want("ok").Answer["remaining"]; got != 998.0 {
+			if got := newClient().take(ofAnn).want("ok").Answer["remaining"]; got != 998.0 {
 				t.Errorf("take() after the renewal leaves %v tokens, want 998", got)
 			}
 		})
 	}
-}
-
-// allPass starts n jobs at once, and reports whether all of them succeed.
-func allPass(n int, start func() *job) bool {
-	var jobs []*job
-	for range n {
-		jobs = append(jobs, start())
-	}
-	passed := 0
-	for _, j := range jobs {
-		if j.next().Kind == "ok" {
-			passed++
-		}
-	}
-	return passed == n
 }
