@@ -5,10 +5,14 @@ import { createHook } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { createServer, request as httpRequest } from "node:http";
+import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Shoal } from "shoal-ratelimit";
+
+// The default address could be that of a developer's own sidecar, whose keys the tests would block.
+if (!process.env.SHOAL_URL) throw new Error("set SHOAL_URL to a sidecar with test/rules.yaml");
 
 export const newKey = randomUUID;
 
@@ -54,6 +58,14 @@ export async function listen(t, server) {
     for (const socket of sockets) socket.destroy();
   });
   return `http://127.0.0.1:${server.address().port}`;
+}
+
+/** Sends a request for each key, without waiting for the responses. */
+export async function sendRequests(url, ...keys) {
+  const socket = connect(new URL(url).port, "127.0.0.1").on("error", () => {});
+  await once(socket, "connect");
+  socket.write(keys.map((key) => `GET /${key} HTTP/1.1\r\nHost: app\r\n\r\n`).join(""));
+  return socket;
 }
 
 /** Returns the URL of a server that has just stopped. */

@@ -35,6 +35,29 @@ test("the fake's answers have the fields of real ones", async () => {
   }
 });
 
+test("the fake says which rule and limit have denied", async () => {
+  const shoal = new FakeShoal();
+  shoal.deny("rows", { key: "10.0.0.1", limit: "monthly" });
+  const rows = { rule: "rows", key: "k", address: "10.0.0.1" };
+  for (const charge of [rows, [{ rule: "api", key: "k" }, rows]]) {
+    await assert.rejects(shoal.take(charge), { rule: "rows", limit: "monthly" });
+  }
+});
+
+test("the fake serves a route", async () => {
+  const shoal = new FakeShoal();
+  const charges = () => ["api", "rows"].map((rule) => ({ rule, key: "k" }));
+  const limited = shoal.limit(charges, async (request) => {
+    await request.decisions.rows.settle(7);
+    return new Response();
+  });
+  const route = shoal.hold(() => ({ rule: "one", key: "k", wait: Infinity }), limited);
+  assert.equal((await route(new Request("http://app"))).status, 200);
+  assert.deepEqual(shoal.calls[3], { path: "/settle", rule: "rows", key: "k", cost: 7 });
+  shoal.deny("one");
+  assert.equal((await route(new Request("http://app"))).status, 429);
+});
+
 test("the fake denies and fails at once, however long a call may wait", async () => {
   for (const call of [
     (shoal, key) => shoal.take({ rule: "api", key }),

@@ -1,0 +1,104 @@
+const { FetchWork } = require("./fetch-work.js");
+const { CLIENT_HAS_LEFT } = require("./refusal.js");
+
+/** @import * as api from "../types/index.js" */
+
+/** @typedef {import("./route.js").Exchange} Exchange */
+
+/**
+ * A request whose handler returns a Response, as in Hono and Next.js.
+ * @implements {Exchange}
+ */
+class FetchExchange {
+  #args;
+  /** @type {Request} Hono has it in its context. */
+  #raw;
+  /** @type {Record<string, string>} Those of the decision. */
+  #headers = {};
+  /** @type {FetchWork | undefined} */
+  #work;
+
+  /** @param {api.Untyped[]} args Those of a handler. */
+  constructor(args) {
+    this.#args = args;
+    this.request = args[0];
+    this.#raw = this.request.req?.raw ?? this.request;
+  }
+
+  /** @param {Function} demandOf Next.js has the route's parameters in the second argument. */
+  ask(demandOf) {
+    return demandOf(...this.#args);
+  }
+
+  forwardedFor() {
+    return this.#raw.headers.get("x-forwarded-for");
+  }
+
+  hasEnded() {
+    return this.#raw.signal.aborted;
+  }
+
+  endSignal() {
+    return this.#raw.signal;
+  }
+
+  /** @param {api.Decision} decision */
+  report(decision) {
+    this.#headers = decision.headers;
+    return true;
+  }
+
+  /** @param {() => void} release */
+  hold(release) {
+    this.#work = new FetchWork(this.#raw, release);
+  }
+
+  /** @param {() => unknown} handle */
+  async run(handle) {
+    try {
+      const response = responseOf(await handle(), "a handler within limit or hold");
+      if (response.status < 200) {
+        this.#work?.end();
+        return response; // an upgrade can't be copied
+      }
+      // The result is a copy, because a Response may be immutable, or serve many requests.
+      const { status, statusText } = response;
+      const headers = new Headers(response.headers);
+      for (const name in this.#headers) {
+        // An inner limit that has refused tells when to come back, and needs no other numbers.
+        if (status !== 429 || !headers.has(name)) headers.append(name, this.#headers[name]);
+      }
+      const body = this.#work ? this.#work.follow(response.body) : response.body;
+      return new Response(body, { status, statusText, headers });
+    } catch (error) {
+      this.#work?.end();
+      throw error;
+    }
+  }
+
+  /** @type {Exchange["refuse"]} */
+  async refuse(denied, onDenied) {
+    if (!onDenied) return denied.getResponse();
+    const response = responseOf(await onDenied(denied, ...this.#args), "onDenied");
+    const headers = new Headers(response.headers);
+    for (const [name, value] of Object.entries(denied.headers)) headers.set(name, value);
+    const status = response.status === 200 ? 429 : response.status; // 200 is only the default
+    return new Response(response.body, { status, headers });
+  }
+
+  abandon() {
+    return new Response(null, { status: CLIENT_HAS_LEFT });
+  }
+}
+
+/**
+ * @param {api.Untyped} result Servers replace the global Response, so instanceof can't tell.
+ * @param {string} origin
+ * @returns {Response}
+ */
+function responseOf(result, origin) {
+  if (typeof result?.status === "number" && result.headers) return result;
+  throw new TypeError(`${origin} must return a Response`);
+}
+
+exports.FetchExchange = FetchExchange;
