@@ -108,10 +108,10 @@ export const inTurn =
 
 /**
  * Starts a sidecar whose replies, [status, answer], come from script(call). A call has its fields, its
- * path, and its stream if it came on one. upgrade(socket) returns the port to report, or nothing to
- * stay silent.
+ * path, and its stream if it came on one. upgrade(socket) returns whether to accept the upgrade;
+ * otherwise it gets no answer.
  */
-export async function scriptedSidecar(t, script, { upgrade = (s) => s.remotePort, timeout } = {}) {
+export async function scriptedSidecar(t, script, { upgrade = () => true, timeout } = {}) {
   const [calls, streams] = [[], []];
   const reply = (call) => {
     calls.push(call);
@@ -123,9 +123,8 @@ export async function scriptedSidecar(t, script, { upgrade = (s) => s.remotePort
   });
   server.on("upgrade", (_, socket) => {
     streams.push(socket.on("error", () => {}));
-    const port = upgrade(socket);
-    if (!port) return;
-    const headers = `Connection: Upgrade\r\nUpgrade: shoal\r\nShoal-Client-Port: ${port}`;
+    if (!upgrade(socket)) return;
+    const headers = "Connection: Upgrade\r\nUpgrade: shoal";
     socket.write(`HTTP/1.1 101 Switching Protocols\r\n${headers}\r\n\r\n`);
     let next = 0;
     const lines = createInterface(socket).on("error", () => {});
