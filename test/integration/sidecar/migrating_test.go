@@ -24,8 +24,10 @@ func TestMovingFromNodeLibraries(t *testing.T) {
 		},
 		{
 			"rate-limiter-flexible",
-			`right: {"200":30}; wrong: {"401":5,"429":25}; other users: {"429":30}`,
-			`right: {"200":30}; wrong: {"401":5,"429":25}; other users: {"401":15,"429":15}`,
+			`right: {"200":30}; wrong: {"401":5,"429":25}; other users: {"429":30}` + "\n" +
+				`other spellings: {"401":10,"429":20}; invalid names: {"401":15,"429":15}`,
+			`right: {"200":30}; wrong: {"401":5,"429":25}; other users: {"401":15,"429":15}` + "\n" +
+				`other spellings: {"429":30}; invalid names: {"400":30}`,
 		},
 		{"bottleneck", "20 results; paced: true; 5 at once", "20 results; paced: true; 5 at once"},
 	} {
@@ -41,4 +43,11 @@ func TestMovingFromNodeLibraries(t *testing.T) {
 			check(snippet(t, page, "js", 0)+snippet(t, page, "js", 2*i+2), tt.after)
 		})
 	}
+	t.Run("a refund of failed requests", func(t *testing.T) {
+		story := strings.Replace(read(t, "testdata/migrating/refund.mjs"), marker, inlineCode(t, page, "request.decisions.api.settle("), 1)
+		code := snippet(t, page, "js", 0) + story
+		if got, want := program.Must(t, nodeJS.command(t, dir, code, s.env()...)), "5 passwords were checked; api has counted 0"; got != want {
+			t.Errorf("the story printed %q, want %q", got, want)
+		}
+	})
 }

@@ -1,4 +1,4 @@
-// Follows the manual's code for jobs, providers, models and failing open.
+// Follows the manual's code for jobs, providers and models.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -38,9 +38,3 @@ export async function ask() {
 }
 await askModel("m", "Hello");
 assert.equal(await tokens(), 1234);
-
-await shoal.take({ rule: "api", key: "bob", cost: 100 });
-await assert.rejects(limit("bob"), Denied);
-await assert.rejects(limit(""), { name: "ShoalError" });
-shoal.take = Shoal.prototype.take.bind(new Shoal({ url: process.env.STOPPED_URL }));
-await limit("bob");

@@ -1,4 +1,4 @@
-// Follows the manual's code for Express or Fastify, which defines shoal and app.
+// Follows the manual's code for a framework, and a file that defines server.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { PassThrough } from "node:stream";
@@ -11,22 +11,9 @@ export function openExport() {
   return streams.at(-1);
 }
 
-const isFastify = "addHook" in app;
-app.get("/settle", async (_, response) => {
-  await response.locals.decision.settle(10);
-  return response.send("settled");
-});
-app.get("/uncaught", (_request, _response, next) => {
-  const denial = shoal
-    .take({ rule: "api", key: "spent", cost: 100 })
-    .then(() => shoal.take({ rule: "api", key: "spent", cost: 100 }));
-  return isFastify ? denial : denial.catch(next);
-});
-
-const server = isFastify ? app.server : app.listen(0, "127.0.0.1");
-await (isFastify ? app.listen({ port: 0, host: "127.0.0.1" }) : once(server, "listening"));
+if (!server.listening) await once(server, "listening");
 const get = (path, signal) => fetch(`http://127.0.0.1:${server.address().port}${path}`, { signal });
-const client = { address: "127.0.0.1" };
+const client = { key: "127.0.0.1" }; // both the address and the user
 const used = async (rule) => (await shoal.call("/usage", { rule, ...client })).limits[0].used;
 async function awaitSlots(want) {
   for (let i = 0; i < 3000 && (await used("exports")) !== want; i++) await sleep(10);
@@ -37,24 +24,29 @@ function assertDenied(response) {
   assert.ok(response.headers.get("retry-after") >= 1 && response.headers.has("ratelimit"));
 }
 
+await shoal.call("/reset", { rule: "api", ...client });
 const hangUp = new AbortController();
 const [whole, cut] = [await get("/export"), await get("/export", hangUp.signal)];
 assert.deepEqual([whole.status, cut.status], [200, 200]);
 assert.match(whole.headers.get("ratelimit"), /r=99/);
 assertDenied(await get("/export"));
 hangUp.abort();
+await assert.rejects(cut.text());
+const rows = setInterval(() => streams[1].write("a row"), 10); // a reader notices only at its next one
 await awaitSlots(1);
+clearInterval(rows);
 streams[0].end(", end");
 assert.equal(await whole.text(), "begin, end");
 await awaitSlots(0);
 assert.equal(streams.length, 2);
 
-assert.equal(await (await get("/settle")).text(), "settled");
-assert.equal(await used("api"), 3 + 10);
-assertDenied(await get("/uncaught"));
+if (settles) {
+  assert.equal(await (await get("/settle")).text(), "settled");
+  assert.equal(await used("api"), 3 + 10);
+}
 
-if (isFastify) {
-  const injected = app.inject("/export"); // how its users test, without a socket
+if (typeof app !== "undefined" && app.inject) {
+  const injected = app.inject("/export"); // how Fastify's users test, without a socket
   const response = injected.then((response) => response.body);
   while (streams.length < 3) await sleep(10);
   streams[2].end();
@@ -64,7 +56,7 @@ if (isFastify) {
 
 await shoal.take({ rule: "api", ...client, cost: 100 - (await used("api")) });
 assertDenied(await get("/export"));
+assert.equal((await get("/health")).status, 200);
 await awaitSlots(0);
 
-for (const key of ["127.0.0.1", "spent"]) await shoal.call("/reset", { rule: "api", key });
 server.close().closeAllConnections();

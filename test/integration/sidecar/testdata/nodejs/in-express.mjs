@@ -1,0 +1,13 @@
+// Follows the manual's code for Express, and precedes web.mjs.
+export function authenticate(request, _response, next) {
+  request.user = { id: "127.0.0.1" };
+  next();
+}
+
+app.get("/settle", async (request, response) => {
+  await request.decisions.api.settle(4);
+  await response.locals.decision.settle(10);
+  response.send("settled");
+});
+export const settles = true;
+export const server = app.listen(0, "127.0.0.1");
