@@ -32,6 +32,7 @@ import (
 //	/queued          the same, after waiting for the slot for up to 10 minutes
 //	/stream          hold a slot of two; the body sends "first\n", works, and sends "last\n"
 //	/fail            hold a slot of two, and throw an error
+//	/uncaught        take from three, answer 200, and catch nothing
 //	/caught          take from three, answer 200, but throw another error after catching a denial
 //	/socket          a WebSocket: limit by ten, hold a slot of two, and stay open
 const routeRules = `rules:
@@ -48,6 +49,7 @@ type routeApp struct {
 
 	prefix        string // the root path, if the server expects it in requests
 	hasWebSockets bool
+	hasUncaught   bool
 	dropsWaiters  bool // it notices a client that hangs up while it waits for a slot
 }
 
@@ -172,6 +174,10 @@ var routeRows = []routeRow{
 			r.want("/fail", 500)
 			r.awaitFreeSlots()
 		}
+	}},
+	{name: "a handler's own denial", needs: func(a routeApp) bool { return a.hasUncaught }, run: func(r *routeTrial) {
+		r.useUp("/limited")
+		r.wantDenial("/uncaught")
 	}},
 	{name: "a handler catches a denial, and then fails", run: func(r *routeTrial) {
 		r.useUp("/limited")
