@@ -23,7 +23,7 @@ jobs:
       # All steps except kubernetes; see ci.yml.
       - run: >-
           bash .ci/nightly simulator stories clusters hosts bench bugs race stress arm64 handoff ownership
-          properties slack sizes fuzz losses upgrade balancers database idle join large deploy fleet soak
+          properties slack sizes fuzz losses upgrade balancers routes database idle join large deploy fleet soak
   newest-go:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
