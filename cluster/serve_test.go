@@ -16,7 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
-// Streams outlast the shutdown of serve, the recipe in docs/production.md. Their users get their
+// Streams outlast the shutdown of serve, which Example_leave uses. Their users get their
 // slots on another replica as soon as serve has returned. The recipe opens a real port, so this test
 // runs in real time.
 func TestServeFreesTheSlotsOfStreams(t *testing.T) {

@@ -18,9 +18,9 @@ type settledCharges [64]struct {
 }
 
 // record is opaque.Settled.Record for the slot of r. A free receipt changes no charge, so it can be
-// used any number of times.
+// used any number of times, unless it gives up a place in line.
 func (t *settledCharges) record(r *opaque.ReceiptData, tokens int64) (ok bool) {
-	if r.Free {
+	if r.Free && !r.IsPlace() {
 		return true
 	}
 	mu, slot := t.slotOf(r)

@@ -112,8 +112,8 @@ type OwnershipStatus struct {
 	// Unreported counts the admitted tokens that haven't been reported to the owner yet. Reported
 	// counts the tokens in received reports.
 	Unreported, Reported int64
-	// Owed counts the debts of buckets: charges above the available tokens, by Wait, by Settle, and
-	// by reports. Later requests wait for the tokens.
+	// Owed counts the debts of buckets: charges above the available tokens, by Settle and by
+	// reports. Later requests wait for the tokens.
 	Owed int64
 }
 

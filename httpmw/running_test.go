@@ -111,7 +111,7 @@ func TestSlotBehindFibersMiddlewareAdaptor(t *testing.T) {
 	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
 	h := httpmw.New(node, everybody, logTo(&log)).With(slots).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(fastHTTPContext{t.Context()}, "GET", "/", nil))
-	if free := freeSlots(t, node, slots, "everybody"); free != 1 || !strings.Contains(log.String(), "docs/http.md#fiber") {
+	if free := freeSlots(t, node, slots, "everybody"); free != 1 || !strings.Contains(log.String(), "docs/frameworks.md#fiber") {
 		t.Errorf("%d slots are free; log: %s; want 1 and the warning about Fiber", free, &log)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // counts holds a shard's counters for Stats.
-type counts struct{ overflows, debtTokens, forgivenTokens, lostBuckets int64 }
+type counts struct{ overflows, debtTokens, forgivenTokens, lostBuckets, waiting int64 }
 
 // countDebt adds the new debt of a charge to the shard's counters. With several limits, it uses the
 // largest increase.
@@ -34,8 +34,9 @@ func (sh *shard) countOverflow(op Op, reason Reason) {
 type Stats struct {
 	Buckets  int   // stored buckets, including full ones that await the next sweep
 	Shared   int   // how many of Buckets are shared; they remain after the memory has room again
-	Bytes    int   // memory of the buckets, their limits, the retired copies and the Tallies
+	Bytes    int   // memory of the buckets, their limits, the lines, the retired copies and the Tallies
 	MaxBytes int   // Config.MaxBytes
+	Waiting  int64 // callers with a place in a line
 	Overflow int64 // requests that were decided by shared buckets, or whose log had no room to grow
 	Owed     int64 // tokens that were charged although the bucket lacked them
 	Forgiven int64 // tokens admitted without the owner that ChargeLate waived
@@ -52,6 +53,7 @@ func (s *Store) Stats() Stats {
 		sh.mu.Lock()
 		stats.Buckets += int(sh.used)
 		stats.Shared += sh.sharedCount
+		stats.Waiting += sh.counts.waiting
 		stats.Overflow += sh.counts.overflows
 		stats.Owed += sh.counts.debtTokens
 		stats.Forgiven += sh.counts.forgivenTokens

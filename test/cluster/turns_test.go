@@ -124,7 +124,7 @@ func TestTurnIsGivenOnce(t *testing.T) {
 	}
 }
 
-// Turns that fall into a block go to the end of the queue, and don't double the rate after it.
+// A block postpones the whole line, and doesn't double the rate after it.
 func TestTurnsAfterABlock(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, q := s.StartAlone(), newQueue(s, "1/second burst 1")
@@ -136,13 +136,13 @@ func TestTurnsAfterABlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		q.Wait()
-		if got := fmt.Sprint(q.turns); got != "[0s 4s 5s 6s 7s 8s 9s 10s]" {
-			t.Errorf("turns = %s, want [0s 4s 5s 6s 7s 8s 9s 10s]", got)
+		if got := fmt.Sprint(q.turns); got != "[0s 3.5s 4.5s 5.5s 6.5s 7.5s 8.5s 9.5s]" {
+			t.Errorf("turns = %s, want [0s 3.5s 4.5s 5.5s 6.5s 7.5s 8.5s 9.5s]", got)
 		}
 	})
 }
 
-// After a change of the limit, the callers queue again under the new one.
+// After a change of the limit, the callers get their turns under the new one.
 func TestTurnsAfterAChangeOfTheLimit(t *testing.T) {
 	for text, span := range map[string]time.Duration{"600/minute burst 1": time.Second / 10, "30/minute burst 1": 2 * time.Second} {
 		t.Run(text, func(t *testing.T) {

@@ -3,11 +3,10 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -16,9 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// In these tests the owner can't assign turns in advance, so the callers of Wait stand in line. The
-// first replica owns the key.
-
+// withLine runs a test with three replicas, of which the first owns the key.
 func withLine(t *testing.T, text string, f func(s *sim.Cluster, rule *bucket.Rule, key string)) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("provider", text)
@@ -68,40 +65,163 @@ func TestSingleCallerBesideTheOwnersBacklog(t *testing.T) {
 	})
 }
 
-// Takes use 40 % of a log, and keep the caller that has arrived first out forever. Later callers
-// still get the rest.
+// Takes would use 40 % of a log, and keep a caller of low priority out forever. Later callers still get the rest.
 func TestCallerThatNeverFitsHoldsNobodyUp(t *testing.T) {
 	sim.Long(t)
-	for name, tt := range map[string]struct {
-		period          time.Duration
-		options         string // of the first caller's rule
-		cost, laterCost int64
-	}{
-		"a large cost":                     {10 * time.Second, "", 80, 1},
-		"a large cost under a short log":   {200 * time.Millisecond, "", 80, 1},
-		"low priority under a short log":   {200 * time.Millisecond, "; low priority 80%", 1, 1},
-		"a cost in the line of the others": {10 * time.Second, "", 63, 32},
-	} {
-		t.Run(name, func(t *testing.T) {
-			text := fmt.Sprintf("100 per %v log", tt.period)
+	const period = 200 * time.Millisecond
+	withLine(t, "100 per 200ms log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
+		defer keepTaking(s.Replicas[0], rule, key, period/40)()
+		time.Sleep(period)
+		defer startWorkers(s, s.Replicas[1], 1, rule.LowPriority(80), key, 1).stop()
+		time.Sleep(time.Second)
+		later := startWorkers(s, s.Replicas[2], 1, rule, key, 1)
+		defer later.stop()
+		time.Sleep(period)
+		if turns := turnsWithin(10*period, later); turns < 540 {
+			s.Errorf("later callers get %d turns in ten periods, want at least 540", turns)
+		}
+	})
+}
+
+// A worker with a large cost stands beside ten with small ones. Both kinds get turns, and use the limit.
+func TestLargeCostsBesideSmallOnes(t *testing.T) {
+	sim.Long(t)
+	for _, text := range []string{"100 per 2s log", "100 per 2s fixed", "100 per 2s sliding", "100 per 2s", "100 per 2s; low priority 20%"} {
+		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
-				defer keepTaking(s.Replicas[0], rule, key, tt.period/40)()
-				time.Sleep(tt.period)
-				defer startWorkers(s, s.Replicas[1], 1, bucket.MustRule(rule.Name(), text+tt.options), key, tt.cost).stop()
+				small := startWorkers(s, s.Replicas[0], 10, rule, key, 2)
+				defer small.stop()
 				time.Sleep(time.Second)
-				later := startWorkers(s, s.Replicas[2], 1, rule, key, tt.laterCost)
-				defer later.stop()
-				time.Sleep(tt.period)
-				want := 60 / tt.laterCost * 10 * 9 / 10
-				if turns := turnsWithin(10*tt.period, later); turns < want {
-					s.Errorf("later callers get %d turns in ten periods, want at least %d", turns, want)
+				large := startWorkers(s, s.Replicas[1], 1, rule, key, 60)
+				defer large.stop()
+				time.Sleep(39 * time.Second)
+				if l, m := large.turns.Load(), small.turns.Load(); l < 10 || m < 100 || 60*l+2*m < 1600 {
+					s.Errorf("%d large and %d small calls in 20 periods, want at least 10 and 100, with 1,600 tokens", l, m)
 				}
 			})
 		})
 	}
 }
 
-// The first in line never fits, and calls with almost the same cost stand behind it.
+// At low priority under a window, Takes keep a large call out. It must not stop the small ones.
+func TestLargeCallOfLowPriorityStopsNoOther(t *testing.T) {
+	withLine(t, "100/second sliding", func(s *sim.Cluster, rule *bucket.Rule, key string) {
+		defer keepTaking(s.Replicas[0], rule, key, time.Second/30)()
+		time.Sleep(2 * time.Second)
+		defer startWorkers(s, s.Replicas[1], 1, rule.LowPriority(20), key, 70).stop()
+		small := startWorkers(s, s.Replicas[2], 3, rule.LowPriority(20), key, 2)
+		defer small.stop()
+		if turns := turnsWithin(5*time.Second, small); turns < 100 {
+			s.Errorf("%d small calls in 5 s, want about 125", turns)
+		}
+	})
+}
+
+// The owner's grants reach a replica after its timeout. Its callers must not stay first and waste every turn.
+func TestUnheardCallersHoldNobodyUp(t *testing.T) {
+	sim.Long(t)
+	for name, wait := range map[string]func(context.Context, *sim.Replica, *bucket.Rule, string) error{"Wait": waitOrQueue, "tickets": waitWithTickets} {
+		t.Run(name, func(t *testing.T) {
+			withLine(t, "2/second burst 1; policy deny", func(s *sim.Cluster, rule *bucket.Rule, key string) {
+				near := startWorkers(s, s.Replicas[1], 10, rule, key, 1)
+				defer near.stop()
+				ctx, stop := context.WithCancel(s.Context())
+				var far sync.WaitGroup
+				defer far.Wait()
+				defer stop()
+				for range 3 {
+					far.Go(func() {
+						for wait(ctx, s.Replicas[2], rule, key) == nil {
+						}
+					})
+				}
+				time.Sleep(time.Second)
+				s.Replicas[2].Host.SetDelay(300 * time.Millisecond)
+				defer s.Replicas[2].Host.SetDelay(0)
+				if turns := turnsWithin(time.Minute, near); turns < 65 {
+					s.Errorf("the others get %d turns of 120, want at least 65", turns)
+				}
+			})
+		})
+	}
+}
+
+// Requests that are admitted first and charged later must not use what the line waits for.
+func TestLateChargesStarveNoWaiter(t *testing.T) {
+	sim.Long(t)
+	for text, tokens := range map[string]int64{"100/second; slack 20": 1, "100/second": 0} {
+		t.Run(text, func(t *testing.T) {
+			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
+				w := startWorkers(s, s.Replicas[1], 2, rule, key, 50)
+				defer w.stop()
+				for range 2000 { // twice the limit, for 10 s
+					if d := s.Replicas[2].MustTake(rule, key, tokens); d.Allowed && tokens == 0 {
+						_, _ = s.Replicas[2].Settle(s.Context(), d.Receipt, 1)
+					}
+					time.Sleep(5 * time.Millisecond)
+				}
+				if turns := w.turns.Load(); turns < 18 {
+					s.Errorf("%d turns of 50 tokens in 10 s, want about 20", turns)
+				}
+			})
+		})
+	}
+}
+
+// The answer to a caller's first request is still on its way when the caller hangs up.
+func TestCallerThatHangsUpAtOnceLeavesNoPlace(t *testing.T) {
+	for _, text := range []string{"1/minute", "1/minute leaky burst 5"} {
+		t.Run(text, func(t *testing.T) {
+			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
+				s.Net.SetLatency(10 * time.Millisecond)
+				s.Replicas[0].MustTake(rule, key, 1)
+				ctx, hangUp := context.WithCancel(s.Context())
+				time.AfterFunc(time.Millisecond, hangUp)
+				err := waitOrQueue(ctx, s.Replicas[1], rule, key)
+				time.Sleep(100 * time.Millisecond)
+				if usage, _ := s.Replicas[0].Usage(s.Context(), rule, key); err == nil || usage.Waiting != 0 {
+					s.Errorf("under %s, the call returns %v, and %d callers wait; want an error and 0", text, err, usage.Waiting)
+				}
+			})
+		})
+	}
+}
+
+// Usage on any replica, and the sum of the metrics, show who waits for a turn or a slot.
+func TestBacklogIsVisible(t *testing.T) {
+	withLine(t, "60/minute burst 1", func(s *sim.Cluster, paced *bucket.Rule, key string) {
+		slots := bucket.MustRule("exports", "1 concurrent")
+		ctx, hangUp := context.WithCancel(s.Context())
+		for i := range 31 {
+			go func() { _, _ = s.Replicas[i%3].Wait(ctx, paced, key, 1) }()
+		}
+		for i := range 5 {
+			go func() { _, _, _ = s.Replicas[i%3].AcquireWait(ctx, slots, key) }()
+		}
+		expect := func(turns, waitingForSlots int64, forTurn, forSlot time.Duration) {
+			s.Helper()
+			time.Sleep(time.Second / 2)
+			sum := int64(0)
+			for _, r := range s.Replicas {
+				u, _ := r.Usage(s.Context(), paced, key)
+				v, _ := r.Usage(s.Context(), slots, key)
+				got := fmt.Sprint(u.Waiting, v.Waiting, u.WaitingTime.Round(time.Second/10), v.WaitingTime.Round(time.Second/10))
+				if want := fmt.Sprint(turns, waitingForSlots, forTurn, forSlot); got != want || u.Limits[0].Debt != 0 {
+					s.Errorf("%s: the waiting callers and their times are %s, with a debt of %d; want %s, and 0", r.Name(), got, u.Limits[0].Debt, want)
+				}
+				sum += r.Metrics().Waiting
+			}
+			if sum != turns+waitingForSlots {
+				s.Errorf("the metrics count %d waiting callers, want %d", sum, turns+waitingForSlots)
+			}
+		}
+		expect(30, 4, 30500*time.Millisecond, 500*time.Millisecond)
+		hangUp()
+		expect(0, 0, 0, 0)
+	})
+}
+
+// Takes leave too little for the first in line, and calls with short deadlines come behind it.
 func TestShortDeadlinesBehindACallerThatNeverFits(t *testing.T) {
 	for _, costs := range [][2]int64{{18, 1}, {15, 8}} {
 		t.Run(fmt.Sprint(costs), func(t *testing.T) {
@@ -124,8 +244,8 @@ func TestShortDeadlinesBehindACallerThatNeverFits(t *testing.T) {
 	}
 }
 
-// The line moves by one place per round trip, which is too slow for a crowd with a deadline.
-func TestCrowdPassesFasterThanTheLineMoves(t *testing.T) {
+// A line that moved by one place per round trip would be too slow for a crowd with a deadline.
+func TestCrowdPassesWithinItsDeadline(t *testing.T) {
 	sim.Long(t)
 	for text, tt := range map[string]struct {
 		calls          int
@@ -158,7 +278,7 @@ func TestOverloadOfWaitingCalls(t *testing.T) {
 				const calls = 600 // in 10 s
 				var admitted, refused atomic.Int64
 				unfinished := offer(s, calls, time.Second/60, 2*time.Second, func(ctx context.Context, r *sim.Replica) error {
-					if err := callQueued(ctx, r, rule, key); err != nil {
+					if err := callQueued(ctx, r, rule, key, grpcmw.Wait()); err != nil {
 						refused.Add(1)
 						return nil
 					}
@@ -178,16 +298,7 @@ func TestOverloadOfWaitingCalls(t *testing.T) {
 	}
 }
 
-// callQueued passes a call through an interceptor with the option Wait.
-func callQueued(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) error {
-	interceptor := grpcmw.New(r.Node, grpcmw.Const(key)).With(rule, grpcmw.Wait()).Unary()
-	_, err := interceptor(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
-	return err
-}
-
-// Whenever a distant caller is first in line, free tokens wait for its request. That costs about 4 %
-// of the rate, and would cost 10 % if the others didn't keep asking. The log admits its calls in
-// bursts of 100 at random delays, so it takes a minute to tell these two apart.
+// Whenever a distant caller is first in line, free tokens wait for its request. That costs about 4 % of the rate.
 func TestLineReachesTheRateDespiteADistantReplica(t *testing.T) {
 	sim.Long(t)
 	withLine(t, "100/second log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
@@ -253,9 +364,9 @@ func TestLineNoticesOverrides(t *testing.T) {
 	sim.Long(t)
 	for _, change := range []string{"1000/hour log", "mode off"} {
 		t.Run(change, func(t *testing.T) {
-			withLine(t, "1/hour log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
+			withLine(t, "500/hour log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 				s.Net.SetLatency(10 * time.Millisecond)
-				s.Replicas[0].MustTake(rule, key, 1)
+				s.Replicas[0].MustTake(rule, key, 500)
 				changed := time.Now().Add(5 * time.Second)
 				time.AfterFunc(time.Until(changed), func() { _ = operator.Change(s.Replicas[0].Node, rule, change) })
 				refused := offer(s, 300, 0, 2*time.Hour, waitingFor(rule, key))
@@ -275,7 +386,9 @@ func TestKillSwitchReleasesOnlyIncomingCalls(t *testing.T) {
 			t.Run(text+", "+change, func(t *testing.T) {
 				sim.RunReplicas(t, 1, func(s *sim.Cluster) {
 					r, rule := s.Replicas[0], bucket.MustRule("mail", text)
-					incoming := func(ctx context.Context, r *sim.Replica) error { return callQueued(ctx, r, rule, "clients") }
+					incoming := func(ctx context.Context, r *sim.Replica) error {
+						return callQueued(ctx, r, rule, "clients", grpcmw.Wait())
+					}
 					// check starts a backlog of 10 s, and changes a rule, or all rules, after 2 s.
 					check := func(name string, call func(context.Context, *sim.Replica) error, changed *bucket.Rule, least, most time.Duration) {
 						began := time.Now()

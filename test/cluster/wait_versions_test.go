@@ -8,39 +8,24 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// These tests follow "Changing a limit" in docs/limits.md: callers of Wait queue for one key under two
-// versions of a limit.
-
-// wantRates measures the turns a second of each group of workers. They may be off by one.
-func wantRates(s *sim.Cluster, when string, want map[*workers]float64) {
-	s.Helper()
-	const period = 10 * time.Second
-	time.Sleep(2 * time.Second) // waiting callers notice a change within a second
-	for w := range want {
-		w.turns.Store(0)
-	}
-	time.Sleep(period)
-	for w, rate := range want {
-		if got := float64(w.turns.Load()) / period.Seconds(); got < rate-1 || got > rate+1 {
-			s.Errorf("%s, workers get %v turns a second, want %v", when, got, rate)
-		}
-	}
-}
+// In these tests, callers of Wait queue for one key under two versions of a limit.
 
 func evenRate(count float64) string { return fmt.Sprint(count, "/second burst 1") }
 
-func TestOnlyHigherVersionOfALimitGetsTurns(t *testing.T) {
+// As in a deploy or a reload, both groups get turns, and together they keep the higher limit.
+func TestVersionsOfALimitShareTheLine(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		lower := startWorkers(s, s.Replicas[0], 4, bucket.MustRule("api", evenRate(20)), "acme", 1)
 		defer lower.stop()
 		higher := startWorkers(s, s.Replicas[1], 4, bucket.MustRule("api", evenRate(25)), "acme", 1)
 		defer higher.stop()
-		wantRates(s, "without an override", map[*workers]float64{lower: 0, higher: 25})
+		if turns := turnsWithin(10*time.Second, lower, higher); turns < 200 || turns > 251 || lower.turns.Load() < 50 {
+			s.Errorf("%d turns in 10 s, %d of them under the lower limit; want 200 to 251, and at least 50", turns, lower.turns.Load())
+		}
 	})
 }
 
@@ -64,46 +49,4 @@ func TestOverrideWithTheBurstOfQueuedCalls(t *testing.T) {
 			s.Error(err)
 		}
 	})
-}
-
-// An override gives both versions the new limit, so both get turns. Another customer keeps its limit.
-func TestOverrideBeforeChangingALimit(t *testing.T) {
-	sim.Long(t)
-	const oldRate, otherRate = 20, 5
-	for name, tt := range map[string]struct {
-		oldRule, newRule, otherRule string
-		overriddenKey               string
-	}{
-		"no plans":          {"api", "api", "search", ""},
-		"a changed plan":    {"api@gold", "api@gold", "api@free", "acme"},
-		"another plan":      {"api@silver", "api@gold", "api@free", "acme"},
-		"limits of tenants": {"api", "api", "api", "acme"},
-	} {
-		for _, newRate := range []float64{25, 10} {
-			t.Run(fmt.Sprint(name, " from ", oldRate, " to ", newRate), func(t *testing.T) {
-				sim.RunReplicas(t, 2, func(s *sim.Cluster) {
-					a, b := s.Replicas[0], s.Replicas[1]
-					other := startWorkers(s, a, 4, bucket.MustRule(tt.otherRule, evenRate(otherRate)), "globex", 1)
-					defer other.stop()
-					before := startWorkers(s, a, 4, bucket.MustRule(tt.oldRule, evenRate(oldRate)), "acme", 1)
-					defer before.stop()
-					time.Sleep(time.Second)
-
-					override := cluster.Override{Rule: "api", Key: tt.overriddenKey, AllKeys: tt.overriddenKey == "", Change: evenRate(newRate), Until: time.Now().Add(time.Hour), By: "ann"}
-					if _, err := a.Override(s.Context(), override); err != nil {
-						s.Fatal(err)
-					}
-					after := startWorkers(s, b, 4, bucket.MustRule(tt.newRule, evenRate(newRate)), "acme", 1)
-					defer after.stop()
-					wantRates(s, "during the override", map[*workers]float64{before: newRate / 2, after: newRate / 2, other: otherRate})
-
-					before.stop()
-					if err := operator.EndAll(a.Node); err != nil {
-						s.Fatal(err)
-					}
-					wantRates(s, "after the override", map[*workers]float64{after: newRate, other: otherRate})
-				})
-			})
-		}
-	}
 }

@@ -8,8 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -103,6 +106,55 @@ func waitingFor(rule *bucket.Rule, key string) func(context.Context, *sim.Replic
 	return func(ctx context.Context, r *sim.Replica) error {
 		_, err := r.Wait(ctx, rule, key, 1)
 		return err
+	}
+}
+
+// callQueued passes a call through an interceptor.
+func callQueued(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string, options ...grpcmw.Option) error {
+	interceptor := grpcmw.New(r.Node, grpcmw.Const(key)).With(rule, options...).Unary()
+	_, err := interceptor(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
+	return err
+}
+
+// waitOrQueue waits for one token: in a middleware's queue under a leaky bucket, and otherwise in Wait.
+func waitOrQueue(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) error {
+	if rule.Limits()[0].Algorithm == bucket.LeakyBucket {
+		return callQueued(ctx, r, rule, key)
+	}
+	return waitingFor(rule, key)(ctx, r)
+}
+
+// waitWithTickets waits for one token as a client of the JSON API does. If ctx ends, it just vanishes.
+func waitWithTickets(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string) error {
+	return waitAnywhere(ctx, func() (*sim.Replica, *bucket.Rule) { return r, rule }, key)
+}
+
+// waitAnywhere is waitWithTickets for a client whose calls each go to some replica with its rule.
+func waitAnywhere(ctx context.Context, next func() (*sim.Replica, *bucket.Rule), key string) error {
+	for ticket := ""; ; {
+		r, rule := next()
+		var turn cluster.Turn
+		receipt, err := r.ParseReceipt(rule, key, ticket)
+		if err == nil {
+			turn, err = r.ClaimTurn(ctx, rule, key, receipt)
+		} else {
+			turn, err = r.BookTurn(ctx, rule, key, 1)
+		}
+		switch {
+		case errors.Is(err, bucket.ErrClosed):
+			turn.RetryAfter = time.Second / 5
+		case err != nil || turn.Allowed:
+			return err
+		case !turn.IsBooked:
+			ticket = ""
+		case ticket == "": // a client keeps its first ticket
+			ticket = r.FormatReceipt(turn.Receipt)
+		}
+		select {
+		case <-time.After(turn.RetryAfter):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 }
 

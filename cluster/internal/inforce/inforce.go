@@ -43,7 +43,8 @@ type Expiry struct {
 
 // Resolver holds the active overrides. The zero value has none, and is safe for concurrent use.
 type Resolver struct {
-	active atomic.Pointer[overridesByRule] // nil if there are none
+	active  atomic.Pointer[overridesByRule] // nil if there are none
+	changed atomic.Pointer[chan struct{}]   // nil until somebody calls Changed
 }
 
 // overridesByRule maps the names of rules and plans to their overrides. It is immutable, and all
@@ -55,6 +56,11 @@ type overridesByKey map[store.Digest][]Override
 
 // SetOverrides replaces the active overrides. The oldest comes first.
 func (r *Resolver) SetOverrides(all []Override) {
+	defer func() {
+		if changed := r.changed.Swap(nil); changed != nil {
+			close(*changed)
+		}
+	}()
 	if len(all) == 0 {
 		r.active.Store(nil)
 		return
@@ -67,6 +73,16 @@ func (r *Resolver) SetOverrides(all []Override) {
 		next[o.Rule][o.Key] = append(next[o.Rule][o.Key], o)
 	}
 	r.active.Store(&next)
+}
+
+// Changed returns a channel that is closed after the next call of SetOverrides.
+func (r *Resolver) Changed() <-chan struct{} {
+	for {
+		if changed := r.changed.Load(); changed != nil {
+			return *changed
+		}
+		r.changed.CompareAndSwap(nil, new(make(chan struct{})))
+	}
 }
 
 // HasOverrides reports whether any override is active.

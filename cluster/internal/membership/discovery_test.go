@@ -101,7 +101,7 @@ func TestPausesOfDiscovery(t *testing.T) {
 // Lost members are remembered for an hour, because they may come back.
 func TestLostAddresses(t *testing.T) {
 	now := clock.Instant(5)
-	table := newMemberTable(metadata{}, nil, func() clock.Instant { return now }, nil)
+	table := newMemberTable(metadata{}, nil, func() clock.Instant { return now })
 	lost, left, former, latter := nodeOf("lost", 2), nodeOf("left", 3), nodeOf("restarted", 4), nodeOf("restarted", 5)
 	left.Meta = metadata{leaving: true, address: "10.0.0.3:7946"}.encode()
 	latter.Meta = former.Meta // the same address

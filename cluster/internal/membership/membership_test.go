@@ -238,7 +238,7 @@ func TestForeignProgramIsNoMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &Membership{config: foreign, port: p, known: newMemberTable(metadata{}, foreign.Log, foreign.Now, nil)}
+		m := &Membership{config: foreign, port: p, known: newMemberTable(metadata{}, foreign.Log, foreign.Now)}
 		m.setSelf("10.0.0.3:7946")
 		config := m.gossipConfig()
 		config.Delegate = nil // no metadata

@@ -48,15 +48,15 @@ func TestWaiterGetsAReleasedSlotUnderAnyClock(t *testing.T) {
 			})
 			sendRunning(t, owner, 1, 1)
 			calls := 0
-			granted, _ := owner.Enqueue(key1, func() int64 {
+			_, waiter, _ := owner.joinQueue(key1, func() int64 {
 				if calls++; calls > 1000 {
 					t.Fatal("the table loops under its lock")
 				}
 				return 1
-			})
+			}, 0)
 			sendRunning(t, owner, 2, 0)
 			select {
-			case <-granted:
+			case <-waiter.done:
 			default:
 				t.Error("the waiting caller has no slot")
 			}
@@ -75,11 +75,11 @@ func TestClockIsReadUnderTheLock(t *testing.T) {
 		return 1
 	})
 	sendRunning(t, owner, 1, 1)
-	_, leave := owner.Enqueue(key1, func() int64 { return 1 })
+	k, _, _ := owner.joinQueue(key1, func() int64 { return 1 }, 0)
 	owner.prepareRenewals(key1Partition)
 	if err := owner.Merge(key1Partition, owner.Append(nil, key1Partition)); err != nil {
 		t.Fatal(err)
 	}
 	sendRunning(t, owner, 2, 0)
-	leave()
+	owner.freeSlot(k)
 }

@@ -117,7 +117,7 @@ func TestSlotBecomesALeaseAtOnce(t *testing.T) {
 			r.Go(func() {
 				anyTable := func() *Table { return r.tables[replica.Incarnation(1+rand.IntN(3))] }
 				for range 5 {
-					slot, _, err := anyTable().Wait(r.Context(), key1, fixed(limit))
+					slot, _, err := anyTable().Wait(r.Context(), key1, fixed(limit), 0)
 					if err != nil {
 						return
 					}

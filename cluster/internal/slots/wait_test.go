@@ -20,7 +20,7 @@ func fixed(limit int) func() int64 { return func() int64 { return int64(limit) }
 // wait waits for one of limit slots of key1, until the end of the test.
 func (r *replicas) wait(id replica.Incarnation, limit int) (release func()) {
 	r.Helper()
-	slot, _, err := r.tables[id].Wait(r.Context(), key1, fixed(limit))
+	slot, _, err := r.tables[id].Wait(r.Context(), key1, fixed(limit), 0)
 	if err != nil && r.Context().Err() == nil {
 		r.Errorf("replica %d: Wait() = %v, want a slot", id, err)
 	}
@@ -86,7 +86,7 @@ func TestCancelledCallerLeavesTheQueue(t *testing.T) {
 		cancelled := make(chan error)
 		for _, id := range []replica.Incarnation{1, 2} {
 			r.Go(func() {
-				slot, _, err := r.tables[id].Wait(ctx, key1, fixed(1))
+				slot, _, err := r.tables[id].Wait(ctx, key1, fixed(1), 0)
 				slot.Release()
 				cancelled <- err
 			})
@@ -139,15 +139,11 @@ func TestQueueHasABound(t *testing.T) {
 		release := r.wait(1, 1)
 		ctx, cancel := context.WithCancel(r.Context())
 		for range maxQueue {
-			r.Go(func() { _, _, _ = r.tables[2].Wait(ctx, key1, fixed(1)) })
+			r.Go(func() { _, _, _ = r.tables[2].Wait(ctx, key1, fixed(1), 0) })
 		}
 		synctest.Wait()
-		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1)); err != bucket.ErrQueueFull {
+		if _, _, err := r.tables[2].Wait(ctx, key1, fixed(1), 0); err != bucket.ErrQueueFull {
 			t.Errorf("caller %d: Wait() = %v, want ErrQueueFull", maxQueue+1, err)
-		}
-		granted, leave := r.tables[2].Enqueue(key1, fixed(1))
-		if leave(); granted != nil {
-			t.Errorf("caller %d: Enqueue() gives a place, want none", maxQueue+1)
 		}
 		cancel()
 		synctest.Wait()
@@ -163,7 +159,7 @@ func TestHigherLimitWakesCallers(t *testing.T) {
 		limit.Store(1)
 		for i := range 12 {
 			r.Go(func() {
-				if _, _, err := r.tables[replica.Incarnation(i%3+1)].Wait(r.Context(), key1, limit.Load); err == nil {
+				if _, _, err := r.tables[replica.Incarnation(i%3+1)].Wait(r.Context(), key1, limit.Load, 0); err == nil {
 					running.Add(1)
 				}
 			})
@@ -245,7 +241,7 @@ func (j *jobs) count(id replica.Incarnation, run, wait int) (waiting int) {
 // run waits until ctx ends, and then runs for the time d.
 func (j *jobs) run(ctx context.Context, id replica.Incarnation, d time.Duration) {
 	j.count(id, 0, 1)
-	slot, _, err := j.tables[id].Wait(ctx, key1, fixed(j.limit))
+	slot, _, err := j.tables[id].Wait(ctx, key1, fixed(j.limit), 0)
 	defer slot.Release()
 	if err != nil {
 		j.count(id, 0, -1)

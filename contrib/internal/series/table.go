@@ -46,6 +46,7 @@ func decisionMetrics() []Metric {
 			Help:      "Time that callers waited for other replicas.",
 			Histogram: func(m *Sample) cluster.Histogram { return m.Forwarding },
 		},
+		gauge("shoal.waiting", "{call}", "Callers that wait for a turn of one of this replica's keys, or on this replica for a slot.", func(m *Sample) float64 { return float64(m.Waiting) }),
 		gauge("shoal.scheduling.delay", "s", "How long goroutines have recently waited for a processor. Timeouts grow to ten times that.", func(m *Sample) float64 { return m.SchedulingDelay.Seconds() }),
 		gauge("shoal.rules.failing", "", "1 if the latest rules have failed to load, according to Config.RulesError.", func(m *Sample) float64 { return boolToFloat(m.RulesFailing) }),
 		gauge("shoal.tokens.unreported", "{token}", "Tokens that this replica admitted without the owner, and has not reported yet.", func(m *Sample) float64 { return float64(m.Status.Ownership.Unreported) }),

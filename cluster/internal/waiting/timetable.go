@@ -1,13 +1,10 @@
-package cluster
+package waiting
 
 import (
 	"context"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/routing"
-	"github.com/shoal-dev/shoal/internal/opaque"
-	"github.com/shoal-dev/shoal/internal/store"
 )
 
 // A timetable gives the jobs of one key consecutive spans of time, across all replicas. It is a leaky
@@ -23,12 +20,6 @@ const (
 	returns timetable = 2 // when postponed jobs come back
 )
 
-// digest returns the digest of a key's timetable. It lies in the key's partition, so the timetable
-// has the key's owner, and its memory counts as that of the key's rule.
-func (t timetable) digest(key store.Digest) store.Digest {
-	return store.Digest{Hi: key.Hi, Lo: key.Lo ^ uint64(t)}
-}
-
 // capacityStep is the unit to which the capacity of a timetable is rounded up. Owners and streams
 // remember each distinct limit, so there must be few.
 const capacityStep = 100 * time.Millisecond
@@ -43,10 +34,6 @@ func (j *job) book(ctx context.Context, t timetable, length, maxDelay time.Durat
 	if err != nil {
 		return 0, false, err
 	}
-	r := request{
-		Pending:      j.node.router.Begin(store.Request{Op: store.Take, Rule: opaque.Rule(rule).Compiled, Digest: t.digest(j.digest), Tokens: length.Microseconds()}),
-		resolvedRule: resolvedRule{rule: rule},
-	}
-	a, err := j.node.route(ctx, &r, routing.Single)
-	return a.Verdict.Delay, a.Verdict.Allowed, err
+	d, err := j.node.TakeBeside(ctx, j.Charge, uint64(t), rule, length.Microseconds())
+	return d.Delay, d.Allowed, err
 }

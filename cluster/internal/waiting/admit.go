@@ -1,4 +1,4 @@
-package cluster
+package waiting
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/killswitch"
 )
 
 // A backlog belongs in the job queue, not in the limiter. Suppose that 300 workers start jobs of
@@ -32,34 +31,9 @@ const (
 	minJobDelay, maxJobDelay = time.Second, time.Hour
 )
 
-// AdmitJob decides whether a job from a queue can start. It returns 0 if so. Otherwise it returns a
-// delay, from a second to an hour: put the job back for that long, without counting an attempt. The
-// queue must look for due jobs at least every 5 s. Jobs come back in no fixed order.
-//
-// Pass the rule and the key under which the job's calls will wait, in Wait or in package outgoing,
-// and the tokens of one call; 0 counts as 1. AdmitJob charges nothing, and isn't counted in the
-// metrics. Under a backlog it blocks for several seconds, to space the starts on all replicas. In
-// Shadow and Off modes every job starts, but the kill switch spares AdmitJob, like Wait.
-//
-// AdmitJob sees only the calls that wait under this rule and key:
-//
-//   - It can't tell if the key or the cost is wrong.
-//   - It doesn't know how many calls a job makes. Jobs that are running when a window or a quota
-//     ends may get no turn. To keep them few, add a rate such as "5/second burst 1" to the rule.
-//   - It doesn't know whose calls are waiting. No job starts while long jobs, or callers that don't
-//     ask, keep the key busy, unless those have a low priority.
-//   - It doesn't see other rules, such as a concurrency limit. Let each admitted job hold a slot of
-//     a second rule of that size, as [Job queues] shows.
-//
-// The error is bucket.ErrNever if a call can never pass, bucket.ErrClosed after Close, or an error
-// of Take. AdmitJob is safe for concurrent use. See [Job queues] for examples.
-//
-// [Job queues]: https://github.com/shoal-dev/shoal/blob/main/docs/jobs.md#job-queues
-func (n *Node) AdmitJob(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (time.Duration, error) {
-	if err := n.checkRateArgs(ctx, rule, tokens); err != nil {
-		return 0, err
-	}
-	j := job{node: n, ruleAndKey: n.newRuleAndKey(killswitch.Spared(rule), key), key: key, tokens: max(1, tokens)}
+// AdmitJob implements cluster.Node.AdmitJob. c has the tokens of one call, at least 1.
+func AdmitJob(ctx context.Context, n Node, c bucket.Charge) (time.Duration, error) {
+	j := job{n, c}
 	d, err := j.admit(ctx)
 	if err != nil || d.Allowed {
 		return 0, err
@@ -69,16 +43,13 @@ func (n *Node) AdmitJob(ctx context.Context, rule *bucket.Rule, key string, toke
 
 // job is one call of AdmitJob.
 type job struct {
-	node *Node
-	ruleAndKey
-	key    string
-	tokens int64 // of one call; at least 1
+	node Node
+	bucket.Charge
 }
 
 // admit takes the three steps. If the Decision is Allowed, the job can start. Otherwise it should
 // come back after RetryAfter.
 func (j *job) admit(ctx context.Context) (d bucket.Decision, err error) {
-	defer j.node.recoverDecision(&d, j.rule)
 	f, err := j.peek(ctx)
 	if err != nil || !f.isPaced() {
 		return f.Decision, err
@@ -95,7 +66,7 @@ func (j *job) admit(ctx context.Context) (d bucket.Decision, err error) {
 		return j.postpone(ctx, f)
 	}
 	if delay > 0 {
-		if err := j.node.sleep(ctx, delay); err != nil {
+		if err := sleep(ctx, j.node, delay, nil); err != nil {
 			return d, err
 		}
 		f, err = j.peek(ctx)
@@ -104,9 +75,8 @@ func (j *job) admit(ctx context.Context) (d bucket.Decision, err error) {
 		}
 	}
 
-	isShort, err := j.isQueueShort(ctx, f)
-	if err != nil || isShort {
-		return bucket.Decision{Allowed: isShort}, err
+	if f.wait() <= f.shortQueue() {
+		return bucket.Decision{Allowed: true}, nil
 	}
 	return j.postpone(ctx, f)
 }
@@ -119,31 +89,6 @@ func capByDeadline(ctx context.Context, wait time.Duration) time.Duration {
 		return wait
 	}
 	return min(wait, max(0, time.Until(deadline)/3))
-}
-
-// isQueueShort reports whether the job's first call would soon get its turn.
-func (j *job) isQueueShort(ctx context.Context, f forecast) (bool, error) {
-	if f.wait() > f.shortQueue() {
-		return false, nil
-	}
-	if !f.mayHaveLine() {
-		return true, nil
-	}
-	// A hundred calls of low priority stand in line. They aren't charged yet, so the next token seems
-	// to be near, and jobs would start without end. To learn the length of the line, stand in it.
-	w := waiter{node: j.node, ruleAndKey: j.ruleAndKey, tokens: j.tokens, version: j.node.ruleVersionOf(j.ruleAndKey)}
-	isFirst, leave := w.lineUp()
-	defer leave()
-	select {
-	case <-isFirst:
-		return true, nil
-	case <-time.After(capByDeadline(ctx, f.shortQueue())):
-		return false, nil
-	case <-ctx.Done():
-		return false, ctx.Err()
-	case <-j.node.life.ctxUntil[leaving].Done():
-		return false, bucket.ErrClosed
-	}
 }
 
 // postpone returns a denial with the time at which the job should come back.

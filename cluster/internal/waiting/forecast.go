@@ -1,12 +1,10 @@
-package cluster
+package waiting
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster/internal/routing"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -21,31 +19,26 @@ const (
 
 // forecast is what a job's first call would meet if the job started now.
 type forecast struct {
-	bucket.Decision              // of a Peek
-	rule            *bucket.Rule // the rule in force
-	tokens          int64        // of one call
-	reserved        int64        // the tokens of Limit that a call of low priority must leave
+	Answer       // of a Peek
+	tokens int64 // of one call
 }
 
 // peek asks the key's owner for a forecast. It returns the error of Wait if no call would get a turn.
-func (j *job) peek(ctx context.Context) (forecast, error) {
-	n := j.node
-	r := n.newRequest(j.rule, j.key, store.Request{Op: store.Peek, Tokens: j.tokens})
-	if r.rule.Mode() != bucket.Enforce {
-		return forecast{Decision: bucket.Decision{Allowed: true}, rule: r.rule}, nil
+func (j *job) peek(ctx context.Context) (f forecast, err error) {
+	f.tokens = j.Tokens
+	rule := j.node.InForce(j.Rule, j.Key)
+	if rule.Mode() != bucket.Enforce {
+		f.Allowed = true
+		return f, nil
 	}
-	if n.life.phase() >= leaving {
-		return forecast{}, bucket.ErrClosed
+	if isClosed(j.node.Closing()) {
+		return f, bucket.ErrClosed
 	}
-	a, err := n.route(ctx, &r, routing.Single)
-	if err != nil {
-		return forecast{}, err
+	f.Answer, err = j.node.Ask(ctx, j.Charge, store.Request{Op: store.Peek, Caller: callerUnder(rule)})
+	if f.RetryAfter == bucket.Never {
+		return f, bucket.ErrNever
 	}
-	d := n.decisionFor(&r, a)
-	if d.RetryAfter == bucket.Never {
-		return forecast{}, bucket.ErrNever
-	}
-	return forecast{Decision: d, rule: r.rule, tokens: j.tokens, reserved: r.Rule.Parts[a.Verdict.Limit].Reserved}, nil
+	return f, err
 }
 
 // isPaced reports whether the rate of a limit decides when jobs can start. If not, the Decision
@@ -54,7 +47,7 @@ func (j *job) peek(ctx context.Context) (forecast, error) {
 // A provider asks for a pause of 20 s, under 20,000 calls a day. If the jobs came back at that rate,
 // one every 4 s, the pause would cost minutes, although most of the quota is left.
 func (f forecast) isPaced() bool {
-	if f.rule.Mode() != bucket.Enforce {
+	if f.Path == bucket.PathNone { // the rule isn't enforced, or the limiter has panicked
 		return false
 	}
 	switch f.Reason {
@@ -64,7 +57,7 @@ func (f forecast) isPaced() bool {
 	return f.Limit.Count > 0 // an override may have lowered it to 0 for a while
 }
 
-// wait returns the time until the call would get its turn, unless others stand in line.
+// wait returns the time until the call would get its turn.
 func (f forecast) wait() time.Duration { return max(f.RetryAfter, f.Delay) }
 
 // savedCalls returns how many further calls could leave at once.
@@ -72,39 +65,12 @@ func (f forecast) savedCalls() int64 {
 	if f.Limit.Algorithm == bucket.LeakyBucket { // Remaining counts the free places in its queue
 		return 0
 	}
-	return max(0, f.Remaining-f.reserved) / f.tokens
-}
-
-// mayHaveLine reports whether waiting calls may stand in a line, instead of having their turns.
-//
-// One free token doesn't rule that out. Starts and tokens come at the same pace, so each job may look
-// just before the first in line takes the token. Its call would overtake the line, and so would the
-// next job's, until all the running jobs have timed out.
-func (f forecast) mayHaveLine() bool {
-	if f.savedCalls() > 0 {
-		return false
-	}
-	return f.rule.IsLowPriority() || slices.ContainsFunc(f.rule.Limits(), canKeepLine)
-}
-
-// canKeepLine reports whether a line can last under a limit that has a token, or soon will. A bucket
-// gives every caller a turn. A long fixed window frees its tokens all at once, which ends its line.
-func canKeepLine(l bucket.Limit) bool {
-	switch l.Algorithm {
-	case bucket.TokenBucket, bucket.LeakyBucket:
-		return false
-	case bucket.FixedWindow:
-		return l.Per < time.Minute
-	}
-	return true
+	return max(0, f.Remaining-f.Reserved) / f.tokens
 }
 
 // callInterval returns the time in which the scarcest limit regains the tokens of one call, but at
 // most an hour.
-func (f forecast) callInterval() time.Duration {
-	interval := float64(f.Limit.Per) * float64(f.tokens) / float64(f.Limit.Count)
-	return time.Duration(min(interval, float64(maxWait)))
-}
+func (f forecast) callInterval() time.Duration { return min(timeFor(f.Limit, f.tokens), maxWait) }
 
 // jobInterval returns the time between two jobs: that between two calls, or less if tokens are saved.
 //
