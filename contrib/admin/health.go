@@ -109,13 +109,16 @@ func decisionProblems(s *status) (problems sentences) {
 
 // memberProblems returns the connectivity problems between replicas.
 func memberProblems(s *status) (problems sentences) {
-	// Metrics.Unreachable comes too late: the page's own requests to a member fail once it is silent.
-	answers := func(m cluster.Member) bool { return m.Reachable && !m.Silent }
-	n := len(slices.DeleteFunc(slices.Clone(s.Members), answers))
+	n := len(s.Members) - countAnswering(s.Members)
 	problems.addIf(n > 0, "No answer from "+pluralize(n, "member")+", because of a crash, a lack of CPU, or a firewall.")
 	problems.addIf(len(s.MaybeCutOff) > 0, "No contact with "+abbreviateList(s.MaybeCutOff)+". A replica that still runs there counts separately. If it is gone, replace it, or remove it from Seeds.")
 	problems.addIf(s.OneWay, "This replica reaches others, but none of them is connected to it. If this lasts, a firewall blocks its port, or its Advertise is wrong.")
 	return problems
+}
+
+// countAnswering leaves out the silent members, which still count as reachable, although requests fail.
+func countAnswering(members []cluster.Member) int {
+	return len(slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return m.Silent || !m.Reachable }))
 }
 
 // dataProblems returns the problems with this replica's counts, rules and snapshots.
