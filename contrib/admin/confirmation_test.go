@@ -327,7 +327,7 @@ func TestRefundWhileTheOwnerIsFrozen(t *testing.T) {
 
 		owner.Pause()
 		page := s.browse("/give", confirmed)
-		s.wantResult(page, "bad", "nothing has changed: the replica that counts this key doesn't answer")
+		s.wantResult(page, "bad", "Nothing has changed: the replica that counts this key doesn't answer")
 		s.want(page, degraded)
 		owner.Resume()
 		time.Sleep(10 * time.Second)
@@ -345,7 +345,7 @@ func TestRefundWhileTheOwnerIsFrozen(t *testing.T) {
 			owner.Resume()
 			time.Sleep(2 * time.Second)
 		}
-		s.wantResult(page, "bad", "Don't repeat it.")
+		s.wantResult(page, "bad", "Don't repeat it now.")
 		s.wantNot(page, `name="tokens" value="100"`)
 	})
 }

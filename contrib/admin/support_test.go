@@ -281,7 +281,7 @@ func TestNewBanBringsANewQuestion(t *testing.T) {
 				first := press(s.browse(path, form("rule", "api@free", "key", "eve")), "confirmed")
 				ban(bucket.Day)
 				page := s.browse(path, first)
-				s.wantResult(page, "warn", "nothing has changed: the key was blocked after you were asked")
+				s.wantResult(page, "warn", "Nothing has changed: the key was blocked after you were asked")
 				s.want(page, "This ends a ban that the service has set, with 24 h left.")
 				s.wantResult(s.browse(path, first), "bad", "was refused")
 				if s.take("eve").Allowed {
