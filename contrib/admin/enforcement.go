@@ -16,26 +16,21 @@ const overrideDelay = 2 * time.Second
 // enforcement says which rules deny nobody.
 type enforcement struct {
 	hasKillSwitch bool
-	suspended     map[bucket.Mode][]string // the names of the rules that are off, or that an override has put in shadow mode
+	namesByMode   map[bucket.Mode][]string // the rules by their modes in force, except those on trial
 	onTrial       []string                 // the names of the rules that are deployed in shadow mode
 	offEnded      time.Time                // the latest end of an override that switched rules off
 }
 
-// enforcementOf finds the known rules that aren't enforced, and the others that an override suspends.
+// enforcementOf finds the modes of the known rules, and of the others that an override names.
 func (a *admin) enforcementOf(known []*bucket.Rule) enforcement {
-	e, byName := enforcement{suspended: map[bucket.Mode][]string{}}, groupByName(known)
-	add := func(name string, mode bucket.Mode) {
-		if mode != bucket.Enforce {
-			e.suspended[mode] = append(e.suspended[mode], name)
-		}
-	}
+	e, byName := enforcement{namesByMode: map[bucket.Mode][]string{}}, groupByName(known)
 	for _, rule := range known {
 		mode := a.node.InForce(rule, "").Mode()
 		if mode == bucket.Shadow && rule.Mode() == bucket.Shadow {
 			e.onTrial = append(e.onTrial, rule.FullName())
 			continue
 		}
-		add(rule.FullName(), mode)
+		e.namesByMode[mode] = append(e.namesByMode[mode], rule.FullName())
 	}
 	for _, o := range a.node.Overrides() {
 		if o.Digest != "" {
@@ -49,7 +44,7 @@ func (a *admin) enforcementOf(known []*bucket.Rule) enforcement {
 		case o.Rule == "":
 			e.hasKillSwitch = true
 		case byName[o.Rule] == nil:
-			add(o.Rule, mode)
+			e.namesByMode[mode] = append(e.namesByMode[mode], o.Rule)
 		}
 	}
 	return e
@@ -61,7 +56,7 @@ func (e enforcement) problems(r cluster.RecentStatus) (problems sentences) {
 		return sentences{"Limits aren't enforced, because of the kill switch."}
 	}
 	for _, mode := range []bucket.Mode{bucket.Off, bucket.Shadow} {
-		names := slices.Compact(e.suspended[mode])
+		names := slices.Compact(e.namesByMode[mode])
 		problems.addIf(len(names) > 0, fmt.Sprintf("Limits aren't enforced for the rules in mode %v: %s.", mode, abbreviateList(names)))
 	}
 	// The page doesn't know every rule, so it also goes by the decisions.

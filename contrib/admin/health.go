@@ -41,7 +41,9 @@ type health struct {
 }
 
 func healthOf(s *status, e enforcement) health {
-	failing := fatalProblems(s)
+	var failing sentences // why this replica can't share its limits with a cluster
+	failing.addIf(s.JoinProblem != "", "This replica has not found its cluster: "+s.JoinProblem+".")
+	failing.addIf(!s.Metrics.Ready, "This replica is not ready.")
 	h := health{
 		Size: formatClusterSize(s.Members, s.OtherAskers), Notices: slices.Concat(e.notices(s.Recent), notices(s)), Past: incidentSummary(s),
 		Problems: slices.Concat(failing, e.problems(s.Recent), decisionProblems(s), memberProblems(s), dataProblems(s)),
@@ -77,13 +79,6 @@ func formatClusterSize(members []cluster.Member, otherAskers int) string {
 		return size
 	}
 	return size + " in " + pluralize(len(zones), "zone")
-}
-
-// fatalProblems returns the reasons why this replica can't share its limits with a cluster.
-func fatalProblems(s *status) (problems sentences) {
-	problems.addIf(s.JoinProblem != "", "This replica has not found its cluster: "+s.JoinProblem+".")
-	problems.addIf(!s.Metrics.Ready, "This replica is not ready.")
-	return problems
 }
 
 // isOngoing reports whether a run of degraded or unenforced decisions is still in progress, or

@@ -21,11 +21,11 @@ func TestFirstLineInAnOverload(t *testing.T) {
 		{recent: cluster.RecentStatus{Decisions: 1000, Degraded: 1, QueueFull: 1}, want: "Degraded"},
 	} {
 		s := status{
-			cluster.Status{Members: []cluster.Member{{Reachable: true}, {Reachable: true}}, Recent: tt.recent},
+			cluster.Status{Members: []cluster.Member{{Reachable: true, Agrees: true}, {Reachable: true, Agrees: true}}, Recent: tt.recent},
 			cluster.Metrics{Ready: true, SchedulingDelay: tt.delay, ForgivenTokens: 1},
 		}
-		if h := healthOf(&s, enforcement{}); h.Title != tt.want {
-			t.Errorf("healthOf(%+v) = %+v, want title %q", tt, h, tt.want)
+		if h := healthOf(&s, enforcement{}); h.Title != tt.want || len(h.Notices) > 0 {
+			t.Errorf("healthOf(%+v) = %+v, want title %q and no notices", tt, h, tt.want)
 		}
 	}
 }

@@ -121,6 +121,12 @@ func TestTwiceTheQuotaUntilMonday(t *testing.T) {
 	})
 }
 
+func TestEndInThePastGetsNoQuestion(t *testing.T) {
+	withPlans(t, func(s *server) {
+		s.wantResult(s.browse("/block", form("rule", "api", "key", "eve", "until", "1999-12-31")), "bad", "must be in the future")
+	})
+}
+
 func TestGiveTokensBack(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.use(s.rules[0], "acme", 1000)
@@ -153,6 +159,7 @@ func TestLookUpShowsExceptions(t *testing.T) {
 		s.want(s.browse("/peek", form("key", "10.1.2.3")), "<b>Exception</b>: mode off")
 		s.wantNot(s.browse("/peek", form("key", "11.1.2.3")), "<b>Exception</b>")
 		s.want(s.ask("GET", "/", nil), "1 exception in the rules file")
+		s.want(s.browse("/mode", form("rule", "api", "all", "keys", "mode", "shadow", "until", "1h")), "Exceptions in the rules file take precedence")
 	})
 }
 

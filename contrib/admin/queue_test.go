@@ -1,0 +1,80 @@
+package admin_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/test/sim"
+)
+
+// withWaiters runs a test on the page of one replica, while callers of acme wait at another.
+func withWaiters(t *testing.T, text string, callers int, test func(s *server)) {
+	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
+		rule := bucket.MustRule("provider", text)
+		ctx, cancel := context.WithCancel(c.Context())
+		var workers sync.WaitGroup
+		defer workers.Wait()
+		defer cancel()
+		for range callers {
+			workers.Go(func() {
+				if _, hasSlots := rule.Concurrent(); hasSlots {
+					_, _, _ = c.Replicas[0].AcquireLeaseWait(ctx, rule, "acme", time.Hour)
+				} else {
+					_, _ = c.Replicas[0].Wait(ctx, rule, "acme", 1)
+				}
+			})
+		}
+		time.Sleep(12*time.Second - 100*time.Millisecond)
+		test(serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{rule} }}))
+	})
+}
+
+func TestLookUpShowsTheQueue(t *testing.T) {
+	const queue = "Waiting for a turn: 30 callers. A new one would wait about 30 min 49 s."
+	withWaiters(t, "60/hour burst 1", 31, func(s *server) {
+		acme := form("rule", "provider", "key", "acme", "limit", "120/hour", "until", "1h")
+		lookUp := form("rule", "provider", "key", "acme")
+		page := s.browse("/peek", lookUp)
+		s.want(page, `warn">Paced, so a request that doesn&#39;t wait is denied. `+queue)
+		s.wantNot(page, "debt")
+		s.wantNot(page, "still paced")
+
+		for _, mode := range []string{"shadow", "off"} {
+			s.ask("POST", "/mode", form("all", "rules", "mode", mode, "until", "1h"))
+			page = s.browse("/peek", lookUp)
+			s.want(page, `warn">Allowed`)
+			s.want(page, "are still paced, despite the kill switch. "+queue)
+		}
+		s.endAll("")
+
+		page = s.confirm("/limit", acme)
+		s.wantResult(page, "good", "has 120 per hour")
+		s.want(page, "A new one would wait about 15 min")
+
+		s.ask("POST", "/block", acme)
+		s.want(s.browse("/peek", lookUp), `bad">Denied: the key is blocked`)
+	})
+}
+
+func TestLookUpShowsWhoWaitsForASlot(t *testing.T) {
+	withWaiters(t, "2 concurrent", 5, func(s *server) {
+		page := s.browse("/peek", form("rule", "provider", "key", "acme"))
+		s.want(page, `warn">Paced: 2 of 2 slots are in use. The next lease lapses in`)
+		s.want(page, "Waiting for a slot: 3 callers, the first for 12 s so far.")
+	})
+}
+
+// Only an override that names the rule releases those who wait.
+func TestRuleThatIsOffPacesNobody(t *testing.T) {
+	withPlans(t, func(s *server) {
+		acme := form("rule", "api@trial", "key", "acme")
+		s.ask("POST", "/mode", form("all", "rules", "mode", "off", "until", "1h"))
+		s.want(s.ask("POST", "/peek", acme), "still paced")
+		s.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "off", "until", "1h"))
+		s.wantNot(s.ask("POST", "/peek", acme), "still paced")
+	})
+}
