@@ -17,7 +17,7 @@ app, nested = FastAPI(), FastAPI()
 app.mount("/nested", nested)
 
 
-def refuse(denied):
+async def refuse(denied):
     return PlainTextResponse(f"denied by {denied.rule}", 429, denied.headers)
 
 
