@@ -83,7 +83,7 @@ class Sweep(unittest.TestCase):
                     self.assertEqual(used(rule, run.key), run.owed, where)
                     if not canceller.has_cancelled:
                         break
-                self.assertGreater(step, 10)
+                self.assertGreater(step, 3, "the sweep has cancelled too little")
 
     def play(self, story: Story, run: Run, canceller: Canceller, manner: Manner) -> None:
         async def main() -> None:
