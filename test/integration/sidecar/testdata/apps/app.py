@@ -9,9 +9,14 @@ app.wsgi_app = Middleware(app.wsgi_app, shoal)
 app.register_error_handler(Denied, too_many_requests)
 
 
+@app.before_request
+def by_address():
+    if request.endpoint != "health":
+        shoal.limit(rule="api", address=request.remote_addr)
+
+
 @app.get("/")
 def index():
-    shoal.limit(rule="api", address=request.remote_addr)
     return "OK\n"
 
 
