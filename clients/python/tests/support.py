@@ -25,6 +25,11 @@ def used(rule: str, key: str) -> int:
     return int(_observer.call("/usage", {"rule": rule, "key": key})["limits"][0]["used"])
 
 
+def waiting(rule: str, key: str) -> int:
+    """Return the callers that have a place in a key's line."""
+    return int(_observer.call("/usage", {"rule": rule, "key": key})["waiting"])
+
+
 def plain_http() -> AbstractContextManager[object]:
     """Make the sidecar refuse the upgrades of new clients."""
     return patch.object(StreamWire, "upgrade", staticmethod(lambda to: to.request("/stream", "")))

@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 from shoal import AsyncShoal, Shoal
 
-from .support import LONG_TTL, PATIENCE, new_key, plain_http, until, used
+from .support import LONG_TTL, PATIENCE, new_key, plain_http, until, used, waiting
 
 other = Shoal()
 
@@ -81,6 +81,7 @@ class Sweep(unittest.TestCase):
                     self.play(story, run, canceller, manner)
                     where = f"cancelled {manner.name} from step {step}; plain HTTP: {is_plain}"
                     self.assertEqual(used(rule, run.key), run.owed, where)
+                    self.assertEqual(waiting(rule, run.key), 0, where)
                     if not canceller.has_cancelled:
                         break
                 self.assertGreater(step, 3, "the sweep has cancelled too little")

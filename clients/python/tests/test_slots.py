@@ -19,7 +19,7 @@ from shoal._blocking.pool import Pool
 from shoal._blocking.runtime import Threads
 from shoal._core.runtime import run
 
-from .support import LONG_TTL, PATIENCE, new_key, used, wait_until
+from .support import LONG_TTL, PATIENCE, new_key, used, waiting
 
 
 class Decorators(unittest.TestCase):
@@ -128,7 +128,7 @@ class Jobs(unittest.TestCase):
         with self.assertRaisesRegex(TimeoutError, "own"):
             self.time_out_soon()
             self.shoal.wait_for_turn(rule="slow", key=self.key, wait=3600)
-        wait_until(lambda: used("slow", self.key) == 1)
+        self.assertEqual((used("slow", self.key), waiting("slow", self.key)), (1, 0))
 
     def test_timeout_as_a_slot_begins_or_ends(self) -> None:
         self.enterContext(patch("shoal._core.leases._YOUNG_PERIOD", PATIENCE))
