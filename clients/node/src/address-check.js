@@ -11,22 +11,13 @@ class AddressCheck {
   #hasWarned = false;
 
   /**
-   * @param {import("../types/index.js").Untyped} demand What the user's function has returned.
+   * @param {import("../types/index.js").Subject} subject
    * @param {import("./route.js").Exchange} exchange
    */
-  check(demand, exchange) {
-    if (Array.isArray(demand)) {
-      for (const charge of demand) this.check(charge, exchange);
-      return;
-    }
-    if (typeof demand !== "object" || demand === null) {
-      throw new TypeError(
-        `a limit's function has returned ${demand}; return an object such as ` +
-          '{ rule: "api", key: "alice" }, or null to exempt the request',
-      );
-    }
-    if (typeof demand.address === "string") this.#checkProxy(demand.address, exchange);
-    else if (countsOnlyByAddress(demand)) {
+  check(subject, exchange) {
+    if (typeof subject.address === "string") {
+      this.#checkProxy(subject.address, exchange);
+    } else if (countsOnlyByAddress(subject)) {
       throw new TypeError(`the request has no address, as on a Unix socket; ${REMEDY}`);
     }
   }

@@ -120,6 +120,22 @@ test("after a hang-up, a callback that goes on writing keeps its slot", async (t
   assert.equal(slots(shoal), 0);
 });
 
+test("after a hang-up, a stream that the handler has returned keeps its slot", async (t) => {
+  const query = gate();
+  const route = (shoal) => shoal.hold(slotOf, async () => Readable.from(rows(query)));
+  // The framework sends the stream through another, and destroys both at a hang-up.
+  const framework = (shoal) => async (request, response) => {
+    const stream = await route(shoal)(request, response);
+    pipeWithCallback(stream, new PassThrough(), response, () => {});
+  };
+  const shoal = await hangUpOn(t, framework);
+  await pass(60);
+  assert.equal(slots(shoal), 1);
+  query.open("last");
+  await pass(0.1);
+  assert.equal(slots(shoal), 0);
+});
+
 test("a handler that destroys its response has ended", async (t) => {
   const shoal = new FakeShoal();
   const route = shoal.hold(slotOf, (_, response) => response.destroy());
