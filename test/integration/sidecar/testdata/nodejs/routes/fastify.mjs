@@ -32,7 +32,11 @@ const limited = (rule, options) =>
 app.get("/limited", limited("three"));
 app.register(async (nested) => nested.get("/limited", limited("three")), { prefix: "/nested" });
 app.get("/own", limited("three", { onDenied: routes.refusal }));
-app.get("/twice", { preHandler: shoal.middleware(by("ten")) }, shoal.limit(by("three"), ok));
+app.get(
+  "/twice",
+  { preHandler: shoal.middleware(by("ten")) },
+  shoal.limit(by("three"), () => null),
+);
 app.get("/work", shoal.hold(by("two"), isBetween ? workBehindReply : after(routes.work)));
 app.get("/queued", shoal.hold(routes.patiently, workInCallback));
 app.get("/stream", shoal.hold(by("two"), stream));
