@@ -21,5 +21,5 @@ func TestRoutesInNextJS(t *testing.T) {
 	start := func(t *testing.T, env []string) string {
 		return nodeServe(t, dir, append(env, offline), next, "start", "--hostname", "127.0.0.1")
 	}
-	testRoutes(t, []routeApp{{name: "Next.js", start: start, dropsWaiters: true, hasUncaught: true}})
+	testRoutes(t, []routeApp{{name: "Next.js", start: start, dropsWaiters: true}})
 }

@@ -49,7 +49,6 @@ type routeApp struct {
 
 	prefix        string // the root path, if the server expects it in requests
 	hasWebSockets bool
-	hasUncaught   bool
 	dropsWaiters  bool // it notices a client that hangs up while it waits for a slot
 }
 
@@ -175,7 +174,7 @@ var routeRows = []routeRow{
 			r.awaitFreeSlots()
 		}
 	}},
-	{name: "a handler's own denial", needs: func(a routeApp) bool { return a.hasUncaught }, run: func(r *routeTrial) {
+	{name: "a handler's own denial", run: func(r *routeTrial) {
 		r.useUp("/limited")
 		r.wantDenial("/uncaught")
 	}},

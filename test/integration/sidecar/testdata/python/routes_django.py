@@ -68,6 +68,10 @@ class Views:
         shoal.hold(rule="two", key=request.GET["key"])
         raise LookupError("the view's own")
 
+    def uncaught(self, request):
+        shoal.take(rule="three", key=request.GET["key"])
+        return HttpResponse()
+
     def caught(self, request):
         try:
             shoal.take(rule="three", key=request.GET["key"])
@@ -95,6 +99,10 @@ class AsyncViews:
         await async_shoal.hold(rule="two", key=request.GET["key"])
         raise LookupError("the view's own")
 
+    async def uncaught(self, request):
+        await async_shoal.take(rule="three", key=request.GET["key"])
+        return HttpResponse()
+
     async def caught(self, request):
         try:
             await async_shoal.take(rule="three", key=request.GET["key"])
@@ -113,5 +121,6 @@ urlpatterns = [
     path("queued", views.work, {"wait": 600}),
     path("stream", views.stream),
     path("fail", views.fail),
+    path("uncaught", views.uncaught),
     path("caught", views.caught),
 ]

@@ -78,6 +78,11 @@ async def fail(key: str):
     raise LookupError("the route's own")
 
 
+@route("/uncaught")
+async def uncaught(key: str):
+    await shoal.take(rule="three", key=key)
+
+
 @route("/caught")
 async def caught(key: str):
     try:

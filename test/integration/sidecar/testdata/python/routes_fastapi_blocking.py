@@ -65,6 +65,11 @@ def fail(key: str):
     raise LookupError("the route's own")
 
 
+@app.get("/uncaught")
+def uncaught(key: str):
+    shoal.take(rule="three", key=key)
+
+
 @app.get("/caught")
 def caught(key: str):
     try:

@@ -79,6 +79,12 @@ def fail():
     raise LookupError("the view's own")
 
 
+@app.get("/uncaught")
+def uncaught():
+    shoal.take(rule="three", key=request.args["key"])
+    return "OK"
+
+
 @app.get("/caught")
 def caught():
     try:
