@@ -19,7 +19,7 @@ const (
 	// the call was charged twice.
 	callersRules = "rules: {api: 1/day}"
 	// callInterval is the time between two calls of a caller, whether or not the first has ended.
-	callInterval = 100 * time.Millisecond
+	callInterval = 200 * time.Millisecond
 )
 
 // A caller is a client that calls steadily.

@@ -100,7 +100,7 @@ func TestFaultsBehindBalancers(t *testing.T) {
 				callDuring(t, slices.Concat(callers, yardstick), func() {
 					fault()
 					awaitCluster(t, sidecars)
-					awaitSuccesses(t, callers, 20) // HAProxy needs two health checks to notice the sidecar
+					awaitSuccesses(t, callers, 10) // HAProxy needs two health checks to notice the sidecar
 				})
 				checkFailures(t, name, callers, yardstick)
 			}

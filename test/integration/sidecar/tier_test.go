@@ -39,7 +39,7 @@ func restartAll(t *testing.T, sidecars []*sidecar, callers []*caller) {
 		must(t, s.stop(syscall.SIGTERM))
 		s.start()
 		awaitCluster(t, sidecars)
-		awaitSuccesses(t, callers, 15) // HAProxy needs two health checks to notice the sidecar
+		awaitSuccesses(t, callers, 8) // HAProxy needs two health checks to notice the sidecar
 	}
 }
 
@@ -77,7 +77,7 @@ func TestStreamsThroughATier(t *testing.T) {
 	// nginx keeps offering the frozen sidecar, so only a caller that stays with another one gets so far.
 	callDuring(t, callers, func() {
 		must(t, sidecars[0].process.Signal(syscall.SIGSTOP))
-		awaitSuccesses(t, callers, 15)
+		awaitSuccesses(t, callers, 12)
 		must(t, sidecars[0].process.Signal(syscall.SIGCONT))
 		awaitCluster(t, sidecars)
 	})
