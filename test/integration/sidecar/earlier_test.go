@@ -34,23 +34,44 @@ func (k clientKind) earlierProject(t *testing.T, files string) (dir string) {
 	return dir
 }
 
-// The clients of earlier.Commit get a stream from today's sidecar, and pass their own tests with it.
+// The clients of earlier.Commit get a stream from today's sidecar, and all their methods work with it.
 func TestEarlierClients(t *testing.T) {
 	t.Parallel()
 	files := earlierFiles(t)
-	for _, suite := range []struct{ dir, rules, command string }{
-		{"clients/python", "tests/rules.yaml", "python3 -m unittest"},
-		{"clients/node", "test/rules.yaml", "node --test test/*.test.mjs"},
-	} {
-		t.Run(suite.dir, func(t *testing.T) {
-			dir := filepath.Join(files, suite.dir)
-			s := startSidecars(t, 1, read(t, filepath.Join(dir, suite.rules)))[0]
-			runIn(t, dir, "env", "SHOAL_URL=http://"+s.api, "sh", "-c", suite.command)
-		})
-	}
-	s := startSidecars(t, 1, callersRules)[0]
+	s := startSidecars(t, 1, "rules: {api: 3/day fixed, roomy: 100/day, one: 1 concurrent, paced: 1/2 seconds; 100/day fixed}")[0]
+	var kinds group
+	defer kinds.Wait()
 	for _, kind := range clientKinds {
-		kind.start(t, kind.earlierProject(t, files), s.env()...).newClient(t, fields{}).awaitStream()
+		kinds.run(t, kind.name, func(t *testing.T) {
+			c := kind.start(t, kind.earlierProject(t, files), s.env()...).newClient(t, fields{})
+			c.awaitStream()
+			of := func(rule string, pairs ...any) fields { return with(fields{"rule": rule, "key": t.Name()}, pairs...) }
+
+			c.take(of("api", "cost", 3)).ok().settle(2).ok()
+			c.take(of("api")).ok()
+			c.take(of("api")).want("Denied")
+
+			holder := c.slot(of("one")).holding()
+			c.slot(of("one")).want("Denied")
+			waiter := c.slot(of("one", "wait", 60))
+			holder.send("end").ok()
+			waiter.holding().send("end").ok()
+
+			var waits []*job
+			for range 5 { // the later ones get tickets
+				waits = append(waits, c.wait(of("paced", "wait", 60)))
+			}
+			for _, j := range waits {
+				j.ok()
+			}
+			waits[0].tookAtLeast(7 * time.Second) // a turn may be charged a little before its time
+			if got := s.used(t, "paced", t.Name()); got != 5 {
+				t.Errorf("five turns have used %d tokens, want 5", got)
+			}
+
+			c.block(of("roomy", "seconds", 600)).ok()
+			c.take(of("roomy")).want("Denied")
+		})
 	}
 }
 
