@@ -37,7 +37,7 @@ func (n *Node) newOverrides() *overrides.Table {
 	return overrides.New(overrides.Config{
 		Members: n.otherMembers,
 		Call: func(ctx context.Context, to replica.Incarnation, payload []byte) ([]byte, error) {
-			return n.call(ctx, to, overridesCallKind, payload, overrideConfirmTimeout)
+			return n.router.Call(ctx, to, overridesCallKind, payload, overrideConfirmTimeout)
 		},
 		Changed: n.overridesChanged, Wall: n.clock.Wall, Go: n.background, Log: n.config.Log,
 	})

@@ -110,15 +110,15 @@ func (r *recentTotals) recentIncrease(now RecentStatus) RecentStatus {
 }
 
 func (n *Node) recentStatus() RecentStatus {
-	s, now := n.recent.recentIncrease(n.totals()), n.now()
-	s.DegradedEpisode, s.OffEpisode = n.recent.degraded.at(now), n.recent.off.at(now)
-	s.FullMemoryEpisode = n.recent.fullMemory.at(now)
+	s, now := n.meter.recent.recentIncrease(n.totals()), n.now()
+	s.DegradedEpisode, s.OffEpisode = n.meter.recent.degraded.at(now), n.meter.recent.off.at(now)
+	s.FullMemoryEpisode = n.meter.recent.fullMemory.at(now)
 	return s
 }
 
 // totals returns the counts since Start.
 func (n *Node) totals() (t RecentStatus) {
-	for _, c := range n.decisionCounts() {
+	for _, c := range n.meter.decisionCounts() {
 		t.Decisions += c.Count
 		switch c.Path {
 		case bucket.PathStandby, bucket.PathPolicy:
@@ -143,9 +143,9 @@ func (n *Node) sampleRecentTotals() {
 	isSelfContained := n.config.isStandalone() && n.snapshots == nil
 	for idle.Sleep(n.ctx, time.Minute) {
 		now := n.totals()
-		n.recent.add(now)
-		if isSelfContained && n.recent.recentIncrease(now).Off == 0 {
-			idle.Wait(n.ctx, n.recent.wake)
+		n.meter.recent.add(now)
+		if isSelfContained && n.meter.recent.recentIncrease(now).Off == 0 {
+			idle.Wait(n.ctx, n.meter.recent.wake)
 		}
 	}
 }

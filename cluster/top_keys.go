@@ -35,15 +35,8 @@ func (n *Node) TopKeys() (all []TopKeys) {
 		}
 		return converted
 	}
-	for _, r := range n.topKeys.List(n.now()) {
+	for _, r := range n.meter.topKeys.List(n.now()) {
 		all = append(all, TopKeys{r.Name, convert(r.Used), convert(r.Denied)})
 	}
 	return all
-}
-
-// recordTopKey adds used tokens or denials to a key's count in the top keys.
-func (n *Node) recordTopKey(s ruleAndKey, key string, kind stats.Kind, count int64) {
-	if isSpentKey := s.overrideKey != s.digest; n.topKeys.Size > 0 && !isSpentKey {
-		n.topKeys.Add(s.rule.Name(), kind, s.digest, stats.TopKey[*bucket.Rule]{Rule: s.rule, Key: key, Count: count}, n.now())
-	}
 }

@@ -17,7 +17,7 @@ type waitingNode struct{ *Node }
 func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request) (answer waiting.Answer, err error) {
 	defer n.recoverDecision(&answer.Decision, c.Rule)
 	op.Tokens = c.Tokens
-	r := n.newRequest(c.Rule, c.Key, op)
+	r := n.newRequest(n.newRuleAndKey(c.Rule, c.Key), op)
 	if r.rule.Mode() != bucket.Enforce { // nobody waits
 		r.Caller, r.MaxWait = store.Impatient, 0
 	}
@@ -26,20 +26,20 @@ func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request)
 		return answer, err
 	}
 	if r.Op == store.Take {
-		n.recordAnswer(&r, r.ruleAndKey, c.Key, a)
+		n.meter.recordAnswer(&r, c.Key, a)
 	}
 	return waiting.Answer{Decision: n.decisionFor(&r, a), HasPlace: a.Verdict.HasPlace, Reserved: r.Rule.Parts[a.Verdict.Limit].Reserved}, nil
 }
 
 func (n waitingNode) Count(c bucket.Charge, d bucket.Decision) {
 	if d.Path != bucket.PathNone { // a decision after a panic has no path
-		n.countDecision(n.newRuleAndKey(c.Rule, c.Key), c.Key, &d)
+		n.meter.countDecision(n.newRuleAndKey(c.Rule, c.Key), c.Key, &d)
 	}
 }
 
 func (n waitingNode) Leave(ctx context.Context, c bucket.Charge, serial uint64) {
 	defer n.recoverAsError(new(error))
-	n.router.Leave(ctx, n.newRequest(c.Rule, c.Key, store.Request{Place: store.Place{Serial: serial}}).Request)
+	n.router.Leave(ctx, n.newRequest(n.newRuleAndKey(c.Rule, c.Key), store.Request{Place: store.Place{Serial: serial}}).Request)
 }
 
 func (n waitingNode) IsBlocked(ctx context.Context, c bucket.Charge) (bool, error) {
