@@ -17,7 +17,7 @@ type waitingNode struct{ *Node }
 func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request) (answer waiting.Answer, err error) {
 	defer n.recoverDecision(&answer.Decision, c.Rule)
 	op.Tokens = c.Tokens
-	r := n.newRequest(n.newRuleAndKey(c.Rule, c.Key), op)
+	r := n.newRequest(n.newRuleAndKey(c.Rule, c.Key), &op)
 	if r.rule.Mode() != bucket.Enforce { // nobody waits
 		r.Caller, r.MaxWait = store.Impatient, 0
 	}
@@ -28,7 +28,9 @@ func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request)
 	if r.Op == store.Take {
 		n.meter.recordAnswer(&r, c.Key, a)
 	}
-	return waiting.Answer{Decision: n.decisionFor(&r, a), HasPlace: a.Verdict.HasPlace, Reserved: r.Rule.Parts[a.Verdict.Limit].Reserved}, nil
+	n.setDecision(&answer.Decision, &r, &a)
+	answer.HasPlace, answer.Reserved = a.Verdict.HasPlace, r.Rule.Parts[a.Verdict.Limit].Reserved
+	return answer, nil
 }
 
 func (n waitingNode) Count(c bucket.Charge, d bucket.Decision) {
@@ -39,7 +41,7 @@ func (n waitingNode) Count(c bucket.Charge, d bucket.Decision) {
 
 func (n waitingNode) Leave(ctx context.Context, c bucket.Charge, serial uint64) {
 	defer n.recoverAsError(new(error))
-	n.router.Leave(ctx, n.newRequest(n.newRuleAndKey(c.Rule, c.Key), store.Request{Place: store.Place{Serial: serial}}).Request)
+	n.router.Leave(ctx, n.newRequest(n.newRuleAndKey(c.Rule, c.Key), &store.Request{Place: store.Place{Serial: serial}}).Request)
 }
 
 func (n waitingNode) IsBlocked(ctx context.Context, c bucket.Charge) (bool, error) {
@@ -61,7 +63,7 @@ func (n waitingNode) TakeBeside(ctx context.Context, c bucket.Charge, number uin
 	defer n.recoverDecision(&d, c.Rule)
 	digest := n.digest(c.Rule, c.Key)
 	digest.Lo ^= number
-	r := n.router.Begin(store.Request{Op: store.Take, Rule: opaque.Rule(rule).Compiled, Digest: digest, Tokens: tokens})
+	r := routing.Pending{Request: store.Request{Op: store.Take, Rule: opaque.Rule(rule).Compiled, Digest: digest, Tokens: tokens}, AskedAt: n.now()}
 	a, err := n.router.Decide(ctx, &r, rule, routing.Single)
 	return newDecision(rule, a.Verdict), err
 }
