@@ -16,7 +16,7 @@ import (
 const (
 	// pointsPerMember is the number of points on the circle. With 20 points a join moves about the
 	// smallest possible number of partitions for up to 50 members, and 1.3 times that for 100. More
-	// points would make New much slower.
+	// points would make Build much slower.
 	pointsPerMember = 20
 
 	// maxLoad is the largest share of a member, divided by the mean. With a tighter bound a join
@@ -38,7 +38,7 @@ func pointKey(name string, n int) []byte { return []byte(strconv.Itoa(n) + ":" +
 // circle takes quadratic time. The zero Builder is ready for use. It isn't safe for concurrent use.
 type Builder struct {
 	circle *consistent.Consistent // nil before the first Build
-	placed []member               // the members currently on the circle
+	placed []string               // the members currently on the circle
 }
 
 // assign returns the index of the owner of each partition. The members are sorted.
@@ -46,7 +46,7 @@ type Builder struct {
 // The library panics if no member has room for a partition. That can't happen as long as all
 // members together have room for all partitions. Still, assign returns an error instead, because a
 // panic would end the user's process.
-func (b *Builder) assign(members []member, load float64) (owners [Partitions]uint16, err error) {
+func (b *Builder) assign(members []string, load float64) (owners [Partitions]uint16, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			*b = Builder{}
@@ -56,7 +56,7 @@ func (b *Builder) assign(members []member, load float64) (owners [Partitions]uin
 	b.updateCircle(members, load)
 	for p := range owners {
 		owner, _ := b.circle.GetPartitionOwner(p).(member)
-		i, found := slices.BinarySearch(members, owner)
+		i, found := slices.BinarySearch(members, string(owner))
 		if !found {
 			return owners, fmt.Errorf("%w: partition %d has no owner", ErrMembers, p)
 		}
@@ -66,7 +66,7 @@ func (b *Builder) assign(members []member, load float64) (owners [Partitions]uin
 }
 
 // updateCircle adds and removes members until the circle holds exactly the given ones.
-func (b *Builder) updateCircle(members []member, load float64) {
+func (b *Builder) updateCircle(members []string, load float64) {
 	joined, left := without(members, b.placed), without(b.placed, members)
 	b.placed = members
 	// Each Add and Remove reassigns all partitions, so rebuild the circle if many members changed.
@@ -75,17 +75,17 @@ func (b *Builder) updateCircle(members []member, load float64) {
 		return
 	}
 	for _, m := range left {
-		b.circle.Remove(m.String())
+		b.circle.Remove(m)
 	}
 	for _, m := range joined {
-		b.circle.Add(m)
+		b.circle.Add(member(m))
 	}
 }
 
-func newCircle(members []member, load float64) *consistent.Consistent {
+func newCircle(members []string, load float64) *consistent.Consistent {
 	placed := make([]consistent.Member, len(members))
 	for i, m := range members {
-		placed[i] = m
+		placed[i] = member(m)
 	}
 	return consistent.New(placed, consistent.Config{
 		Hasher:            hasher{},
@@ -98,7 +98,7 @@ func newCircle(members []member, load float64) *consistent.Consistent {
 
 // hash returns the hash of parameters, names and owners. The length precedes each name, so
 // different lists of names have different bytes.
-func hash(members []member, owners *[Partitions]uint16) uint64 {
+func hash(members []string, owners *[Partitions]uint16) uint64 {
 	le := binary.LittleEndian
 	var b []byte
 	b = le.AppendUint64(b, Partitions)

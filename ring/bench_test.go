@@ -13,7 +13,7 @@ func BenchmarkOwnerIndex(b *testing.B) {
 		var sum int
 		for pb.Next() {
 			hi += 0x9e37_79b9_7f4a_7c15 // the golden ratio: visits all partitions
-			sum += table.OwnerIndex(Partition(hi))
+			sum += table.OwnerIndex(partitionOf(hi))
 		}
 		if sum < 0 { // never, but the compiler must not drop the sum
 			b.Errorf("sum of OwnerIndex() = %d, want >= 0", sum)

@@ -168,7 +168,7 @@ func viewOf(members ...*member) replica.View {
 	if len(names) == 0 {
 		return v
 	}
-	table, err := ring.New(names)
+	table, err := new(ring.Builder).Build(names, nil)
 	if err != nil {
 		panic(err)
 	}
