@@ -75,10 +75,6 @@ func (m *Membership) receiveTunneled(ctx context.Context, from uint64, payload [
 		return errors.New("cluster: a tunneled message is empty")
 	}
 	address, _ := netip.ParseAddrPort(m.known.state(replica.Incarnation(from)).address) // only for logs
-	state := port.TunnelOneWay
-	if w.BothWays {
-		state = port.TunnelBothWays
-	}
-	m.port.ReceiveTunneled(ctx, from, net.UDPAddrFromAddrPort(address), state, w.Message)
+	m.port.ReceiveTunneled(ctx, from, net.UDPAddrFromAddrPort(address), w.BothWays, w.Message)
 	return nil
 }

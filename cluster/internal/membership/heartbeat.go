@@ -179,9 +179,9 @@ func (m *Membership) receiveAnswer(roster *Roster, holder replica.Incarnation, h
 	}
 }
 
-// tellAskers sends the askers the holders that differ between two rosters. last may be nil.
+// tellAskers sends the askers the holders that differ between two rosters.
 func (m *Membership) tellAskers(last, next *Roster) {
-	if last == nil || m.config.AskOnly {
+	if m.config.AskOnly {
 		return
 	}
 	changed := slices.DeleteFunc(slices.Clone(next.holders), func(holder *Member) bool {

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -38,12 +39,7 @@ func (m *Membership) expectsPeers() bool {
 	if roster.byID[m.Self().ID] == nil { // a newer replica took our name, so nobody will connect to us
 		return false
 	}
-	for _, member := range roster.connected {
-		if member.Reachable() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(slices.Collect(maps.Values(roster.connected)), (*Member).Reachable)
 }
 
 // warnIfOneWay warns once, after nobody has connected for oneWayWarningDelay.

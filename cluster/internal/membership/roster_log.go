@@ -1,11 +1,7 @@
 package membership
 
-// logChanges logs who has joined, who is leaving, and who is gone. last is nil before the first
-// roster.
+// logChanges logs who has joined, who is leaving, and who is gone.
 func (m *Membership) logChanges(last, next *Roster) {
-	if last == nil {
-		return
-	}
 	log := m.config.Log.With("members", len(next.Members))
 	for _, member := range last.Members {
 		if member.Peer == nil || next.byID[member.ID] != nil {

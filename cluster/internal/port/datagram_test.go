@@ -16,7 +16,7 @@ func newPort(t testing.TB, incarnation uint64, secret []byte) *Port {
 	}
 	return &Port{
 		config: Config{Incarnation: incarnation}, opened: time.Now(), epoch: time.Now(),
-		keys: []keys{k}, datagramCipher: k.datagramKey(incarnation), defaultTLS: own, remotes: map[uint64]*remote{},
+		keys: []keys{k}, datagramCipher: k.datagramKey(incarnation), defaultTLS: own, remotes: map[uint64]remote{},
 	}
 }
 

@@ -55,24 +55,22 @@ func (t *tunnel) recordDatagram() {
 const minTunneledToWarn = 10
 
 // TunnelTo returns the state of the tunnel to an incarnation.
-func (p *Port) TunnelTo(incarnation uint64) (t Tunnel) {
-	p.updateRemote(incarnation, func(r *remote) {
-		switch {
-		case r.tunnel.lacksDatagram:
-			t = TunnelBothWays
-		case r.tunnel.datagramsLeft > 0:
-			t = TunnelOneWay
-		}
-	})
-	return t
+func (p *Port) TunnelTo(incarnation uint64) Tunnel {
+	switch t := p.remoteOf(incarnation).tunnel; {
+	case t.lacksDatagram:
+		return TunnelBothWays
+	case t.datagramsLeft > 0:
+		return TunnelOneWay
+	}
+	return NoTunnel
 }
 
 // ReceiveTunneled passes a copy of a tunneled message to memberlist, as if it had arrived in a
-// datagram. t is the state of the tunnel at the member.
-func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net.Addr, t Tunnel, message []byte) {
+// datagram. bothWays says that the tunnel has the state TunnelBothWays at the member.
+func (p *Port) ReceiveTunneled(ctx context.Context, incarnation uint64, from net.Addr, bothWays bool, message []byte) {
 	tunneled := 0
 	p.updateRemote(incarnation, func(r *remote) {
-		if t == TunnelBothWays {
+		if bothWays {
 			r.tunnel.datagramsLeft = datagramsToCloseTunnel
 		}
 		// Count the message only after a long gap in datagrams. In an overload, many tunneled

@@ -70,7 +70,7 @@ type Port struct {
 	reading sync.WaitGroup
 
 	mu      sync.Mutex
-	remotes map[uint64]*remote // keyed by incarnation
+	remotes map[uint64]remote // keyed by incarnation
 
 	dropped, rejected atomic.Int64
 }
@@ -90,7 +90,7 @@ func Open(c Config) (*Port, error) {
 	if c.Network == nil {
 		c.Network = osNetwork{}
 	}
-	p := &Port{config: c, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), remotes: map[uint64]*remote{}}
+	p := &Port{config: c, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), remotes: map[uint64]remote{}}
 	p.opened, p.epoch = time.Now(), c.Clock.Wall()
 	for _, secret := range append([][]byte{c.Secret}, c.AcceptSecrets...) {
 		p.keys = append(p.keys, deriveKeys(secret, c.Cluster))
@@ -140,10 +140,7 @@ func (p *Port) Counts() Counts { return Counts{p.dropped.Load(), p.rejected.Load
 func (p *Port) remoteOf(incarnation uint64) remote {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r := p.remotes[incarnation]; r != nil {
-		return *r
-	}
-	return remote{}
+	return p.remotes[incarnation]
 }
 
 // updateRemote calls change on the state of another replica, with p.mu held. It creates the state
@@ -151,15 +148,12 @@ func (p *Port) remoteOf(incarnation uint64) remote {
 func (p *Port) updateRemote(incarnation uint64, change func(*remote)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := p.remotes[incarnation]
-	if r == nil {
-		if len(p.remotes) >= maxRemotes {
-			p.forgetRemotes()
-		}
-		r = new(remote)
-		p.remotes[incarnation] = r
+	r, isKnown := p.remotes[incarnation]
+	if !isKnown && len(p.remotes) >= maxRemotes {
+		p.forgetRemotes()
 	}
-	change(r)
+	change(&r)
+	p.remotes[incarnation] = r
 }
 
 // forgetRemotes forgets the quarter of the replicas that has been silent for longest. Each deploy of
@@ -174,7 +168,7 @@ func (p *Port) forgetRemotes() {
 	}
 }
 
-func (r *remote) lastHeard() time.Time {
+func (r remote) lastHeard() time.Time {
 	if r.lastHello.After(r.tunnel.lastDatagram) {
 		return r.lastHello
 	}

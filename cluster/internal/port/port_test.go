@@ -275,7 +275,7 @@ func TestTunnel(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		a, b := s.open(1, nil), s.open(2, nil)
 		tunnel := func(state Tunnel) {
-			go a.ReceiveTunneled(s.Context(), 2, b.Addr(), state, []byte("news"))
+			go a.ReceiveTunneled(s.Context(), 2, b.Addr(), state == TunnelBothWays, []byte("news"))
 			if packet := <-a.PacketCh(); string(packet.Buf) != "news" {
 				s.Errorf("PacketCh() delivered %q, want %q", packet.Buf, "news")
 			}
