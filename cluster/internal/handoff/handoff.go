@@ -70,11 +70,6 @@ const (
 	Uncertain              // a former owner that doesn't know whether there is a new owner
 )
 
-// String returns the name of the state in lower case.
-func (s State) String() string {
-	return [...]string{"none", "owned", "sending", "uncertain"}[s&3]
-}
-
 // Kind is the kind of a Message. The numbers are part of the protocol between replicas.
 type Kind uint8
 

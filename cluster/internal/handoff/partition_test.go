@@ -162,3 +162,8 @@ func TestPending(t *testing.T) {
 		}
 	}
 }
+
+// String returns the name of the state in lower case.
+func (s State) String() string {
+	return [...]string{"none", "owned", "sending", "uncertain"}[s&3]
+}

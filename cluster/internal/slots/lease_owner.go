@@ -291,12 +291,7 @@ func (t *Table) forgetStandby(standby replica.Incarnation) {
 }
 
 // sleep waits for d, or until the replica stops.
-func (t *Table) sleep(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-t.Stopped:
-	}
-}
+func (t *Table) sleep(d time.Duration) { idle.WaitAtMost(context.Background(), t.Stopped, d) }
 
 // receiveCopies stores the leases that an owner has sent to this replica as its standby.
 func (t *Table) receiveCopies(payload []byte) error {

@@ -39,9 +39,7 @@ type Decisions struct {
 }
 
 // ruleCounters are the counters of one rule.
-type ruleCounters struct {
-	counters [numStripes][numPaths][numOutcomes]atomic.Int64 // each stripe fills three cache lines
-}
+type ruleCounters [numStripes][numPaths][numOutcomes]atomic.Int64 // each stripe fills three cache lines
 
 // Count is the number of decisions with the same rule name, path and outcome.
 type Count struct {
@@ -52,7 +50,7 @@ type Count struct {
 
 // Add counts one decision. The key's digest only selects the stripe.
 func (d *Decisions) Add(rule string, digest store.Digest, path, outcome uint8) {
-	d.counters(rule).counters[digest.Lo%numStripes][path][outcome].Add(1)
+	d.counters(rule)[digest.Lo%numStripes][path][outcome].Add(1)
 }
 
 // Declare registers a rule, so that List includes it even before its first decision.
@@ -110,8 +108,8 @@ func (c *ruleCounters) list(rule string) (all []Count) {
 	for path := range uint8(numPaths) {
 		for outcome := range uint8(numOutcomes) {
 			n := int64(0)
-			for stripe := range c.counters {
-				n += c.counters[stripe][path][outcome].Load()
+			for stripe := range c {
+				n += c[stripe][path][outcome].Load()
 			}
 			if n > 0 {
 				all = append(all, Count{rule, path, outcome, n})
