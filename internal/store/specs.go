@@ -75,11 +75,11 @@ func (s *specTable) acquire(part *limit.Part, payer *atomic.Int64) uint32 {
 	return i
 }
 
-// ruleOf returns a rule whose only limit has the Spec of an existing Part.
+// ruleOf returns a rule whose only limit has a valid Spec, such as that of an existing Part.
 func ruleOf(numbers limit.Spec) *limit.Rule {
 	rule, err := limit.NewRule([]limit.Part{{Spec: numbers}}, 0)
 	if err != nil {
-		panic(err) // impossible: NewRule has accepted this Spec before
+		panic(err) // impossible with a valid Spec
 	}
 	return rule
 }

@@ -1,8 +1,6 @@
 package ownership
 
 import (
-	"time"
-
 	"github.com/shoal-dev/shoal/cluster/internal/partition"
 	"github.com/shoal-dev/shoal/cluster/internal/replica"
 	"github.com/shoal-dev/shoal/ring"
@@ -10,15 +8,11 @@ import (
 
 // Metrics holds the values for cluster.Metrics and cluster.OwnershipStatus, which explain them.
 type Metrics struct {
-	Owned, Sending, Uncertain                int
-	WithoutStandby                           int
-	Sent, Received, Rejected, Forced, Merged int64
-	Declined, Lost, Suspensions              int64
-	Unreadable                               int64
-	CopyLag                                  time.Duration
-	CopiedBytes, CopyErrors                  int64
-	Unreported, Reported                     int64
-	Forgiven, IgnoredRefunds                 int64
+	partition.Summary
+	partition.Counts
+	Owned, Sending, Uncertain     int
+	Lost, Suspensions, Unreadable int64
+	Forgiven, IgnoredRefunds      int64
 }
 
 // Metrics returns the current metrics.
@@ -28,12 +22,9 @@ func (o *Ownership) Metrics() Metrics {
 	s, c := o.table.Summary(o.Now()), o.table.Counts()
 	dropped := o.charges.droppedSoFar()
 	return Metrics{
+		Summary: s, Counts: c,
 		Owned: s.Roles[partition.Owner], Sending: s.Roles[partition.Sending], Uncertain: s.Roles[partition.Uncertain],
-		WithoutStandby: s.WithoutStandby,
-		Sent:           c.Sent, Received: c.Received, Rejected: c.Rejected, Forced: c.Forced, Merged: c.Merged,
-		Declined: c.Declined, Lost: o.losses.count, Suspensions: o.suspensions, Unreadable: o.losses.unreadable,
-		CopyLag: s.CopyLag, CopiedBytes: c.CopiedBytes, CopyErrors: c.CopyErrors,
-		Unreported: s.Unreported, Reported: c.Reported,
+		Lost: o.losses.count, Suspensions: o.suspensions, Unreadable: o.losses.unreadable,
 		Forgiven: c.Dropped.Admitted + dropped.Admitted, IgnoredRefunds: o.ignoredRefunds + c.Dropped.Refunded + dropped.Refunded,
 	}
 }

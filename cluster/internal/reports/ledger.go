@@ -118,8 +118,5 @@ func (l *Ledger) EntriesAfter(number uint64) (entries []*Entry) {
 			entries = append(entries, r.Entries...)
 		}
 	}
-	for _, e := range l.Fresh {
-		entries = append(entries, e)
-	}
-	return entries
+	return slices.AppendSeq(entries, maps.Values(l.Fresh))
 }
