@@ -62,6 +62,12 @@ for (const way of WAYS) {
   });
 }
 
+/** Counts those who have been charged, and those who have a place in the line. */
+async function callers(shoal, rule, key) {
+  const { limits, waiting } = await shoal.call("/usage", { rule, key });
+  return limits[0].used + waiting;
+}
+
 // The turn is far away, so each run ends in an abort: before its booking, during it, or after it.
 for (const [rule, call] of Object.entries({
   hourly: (shoal, charge) => shoal.waitForTurn({ ...charge, wait: 3600 }),
@@ -76,12 +82,12 @@ for (const [rule, call] of Object.entries({
       const { signal } = controller;
       const stopCounting = startCounting(() => controller.abort());
       const outcome = assert.rejects(call(shoal, { rule, key, signal }), { name: "AbortError" });
-      await until(async () => signal.aborted || (await used(shoal, rule, key)) === 2);
+      await until(async () => signal.aborted || (await callers(shoal, rule, key)) === 2);
       stopCounting();
       controller.abort();
       await outcome;
       await until(() => getEventListeners(signal, "abort").length === 0);
-      await until(async () => (await used(shoal, rule, key)) === 1);
+      await until(async () => (await callers(shoal, rule, key)) === 1);
     });
   });
 }
