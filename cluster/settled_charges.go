@@ -6,8 +6,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// settledCharges remembers the charges that were settled recently, to recognize a receipt that is
-// used again. It is safe for concurrent use.
+// settledCharges remembers the charges that this node has settled recently. It recognizes the second
+// uses that the key's owner can't: under slack, while the owner is silent, and after the key has moved.
+// It is safe for concurrent use.
 //
 // A charge has the slot that its random serial selects, and displaces the charge before it. So a
 // decision stores nothing, the memory is fixed, and a first use is never refused. The price is that
@@ -35,6 +36,14 @@ func (t *settledCharges) hasUsed(r *opaque.ReceiptData) bool {
 	mu.Lock()
 	defer mu.Unlock()
 	return slot.HasUsed(r)
+}
+
+// forget empties the slot of r.
+func (t *settledCharges) forget(r *opaque.ReceiptData) {
+	mu, slot := t.slotOf(r)
+	mu.Lock()
+	defer mu.Unlock()
+	*slot = opaque.Settled{}
 }
 
 // slotOf returns the slot of r, and the lock that guards it.

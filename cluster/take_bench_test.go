@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -37,4 +38,32 @@ func BenchmarkLocal(b *testing.B) {
 	run("TakeAll/1 rule", func() error { _, err := n.TakeAll(ctx, oneKey[:1]); return err })
 	run("TakeAll/10 rules", func() error { _, err := n.TakeAll(ctx, oneKey); return err })
 	run("TakeAll/3 keys", func() error { _, err := n.TakeAll(ctx, ownKeys[:3]); return err })
+}
+
+// BenchmarkSettle takes an estimate, and settles it, from as many goroutines as -cpu says. The rows
+// without Settle show what to subtract.
+func BenchmarkSettle(b *testing.B) {
+	n, err := Start(b.Context(), Config{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer n.Close()
+	ctx, rule := b.Context(), bucket.MustRule("api", "1000000000000/day fixed")
+	for _, name := range []string{"Take", "Take and Settle"} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			b.RunParallel(func(pb *testing.PB) {
+				key, settles := fmt.Sprint(rand.Uint64()), name != "Take"
+				for pb.Next() {
+					d, err := n.Take(ctx, rule, key, 10)
+					if settles {
+						_, err = n.Settle(ctx, d.Receipt, 3)
+					}
+					if err != nil {
+						b.Error(err)
+					}
+				}
+			})
+		})
+	}
 }

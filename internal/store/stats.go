@@ -34,7 +34,7 @@ func (sh *shard) countOverflow(op Op, reason Reason) {
 type Stats struct {
 	Buckets  int   // stored buckets, including full ones that await the next sweep
 	Shared   int   // how many of Buckets are shared; they remain after the memory has room again
-	Bytes    int   // memory of the buckets, their limits, the lines, the retired copies and the Tallies
+	Bytes    int   // memory of the buckets, their limits, the receipts, the lines, the retired copies and the Tallies
 	MaxBytes int   // Config.MaxBytes
 	Waiting  int64 // callers with a place in a line
 	Overflow int64 // requests that were decided by shared buckets, or whose log had no room to grow
@@ -64,8 +64,11 @@ func (s *Store) Stats() Stats {
 }
 
 func (s *Store) bytes() int {
-	return int(s.allocated.Load() + s.specs.bytes.Load() + s.spareBytes())
+	return int(s.allocated.Load() + s.overheadBytes() + s.spareBytes())
 }
+
+// overheadBytes returns the memory that buckets can't use.
+func (s *Store) overheadBytes() int64 { return s.specs.bytes.Load() + s.receipts.bytes.Load() }
 
 // CountBuckets returns the number of buckets that aren't full, and whose limit has at least the given
 // period. Blocks don't count. It visits every bucket, and locks one shard at a time.

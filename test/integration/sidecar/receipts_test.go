@@ -57,6 +57,7 @@ func TestReceiptsAcrossSidecars(t *testing.T) {
 			b.settle(t, damaged, 0, http.StatusBadRequest)
 			b.settle(t, c, 10, http.StatusOK)
 			b.settle(t, c, 0, http.StatusConflict)
+			a.settle(t, c, 10, http.StatusConflict) // a retry at another sidecar
 			a.checkUsed(t, "quota", c.key, 10)
 		}
 	})
