@@ -40,3 +40,12 @@ func TestCanEndDenial(t *testing.T) {
 		}
 	}
 }
+
+func TestIgnoredRefund(t *testing.T) {
+	refund := store.Request{Op: store.Settle, Tokens: 30, Receipt: limit.Receipt{Tokens: 100}}
+	for verdict, want := range map[store.Verdict]int64{{Charged: -70}: 0, {Charged: -60}: 10, {Charged: -90}: 0, {}: 70, {IsRepeat: true}: 0} {
+		if got := refund.IgnoredRefund(verdict); got != want {
+			t.Errorf("IgnoredRefund(%+v) = %d, want %d", verdict, got, want)
+		}
+	}
+}
