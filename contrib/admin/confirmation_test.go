@@ -299,6 +299,7 @@ func TestInvalidQuestionIsWithdrawn(t *testing.T) {
 
 // The replica that a split leaves alone takes all entries of a question over, some with their copies.
 func TestCancelHoldsOnBothSidesOfASplit(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
 		pages := pagesOf(c)
 		var questions []*httptest.ResponseRecorder
@@ -317,6 +318,7 @@ func TestCancelHoldsOnBothSidesOfASplit(t *testing.T) {
 
 // A refund needs the key's owner. If that freezes after the check, the page can't know the outcome.
 func TestRefundWhileTheOwnerIsFrozen(t *testing.T) {
+	sim.Long(t)
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
 		s, owner := pagesOf(c)[0], c.Replicas[2]
 		key := s.keyOwnedBy(owner)
