@@ -28,11 +28,11 @@ class AddressCheck {
    */
   #checkProxy(address, exchange) {
     if (this.#hasWarned) return;
-    const forwarded = exchange.forwardedFor();
-    if (!forwarded) return;
     const peer = address.replace(/^::ffff:/, "");
     // Any client can send the header, so one from the internet says nothing about a proxy.
-    if (forwarded.includes(peer) || !NOT_PUBLIC.test(peer)) return;
+    if (!NOT_PUBLIC.test(peer)) return;
+    const forwarded = exchange.forwardedFor();
+    if (!forwarded || forwarded.includes(peer)) return;
     this.#hasWarned = true;
     warn(`the proxy at ${peer} isn't trusted, so all its clients share one bucket`, REMEDY);
   }

@@ -21,8 +21,9 @@ class FetchExchange {
   /** @param {api.Untyped[]} args Those of a handler. */
   constructor(args) {
     this.#args = args;
-    this.request = args[0];
-    this.#raw = this.request.req?.raw ?? this.request;
+    const [request] = args;
+    this.#raw = request.req?.raw ?? request;
+    this.locals = request;
   }
 
   /** @param {Function} demandOf Next.js has the route's parameters in the second argument. */

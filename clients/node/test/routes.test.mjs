@@ -88,8 +88,9 @@ for (const [style, { answer, serve }] of Object.entries(STYLES)) {
     const key = newKey();
     const list = () => ["rows", "hourly"].map((rule) => ({ rule, key }));
     const handler = async (request, response) => {
-      await request.decisions.api.settle(0);
-      await request.decisions.rows.settle(9);
+      const { decisions } = response?.locals ?? request;
+      await decisions.api.settle(0);
+      await decisions.rows.settle(9);
       return answer("ok", response);
     };
     const request = await serve(t, shoal.limit(by("api", key), shoal.limit(list, handler)));
@@ -102,7 +103,7 @@ for (const [style, { answer, serve }] of Object.entries(STYLES)) {
     warningsOf(t);
     const replying = async (reply) => (await scriptedSidecar(t, () => reply)).url;
     const settling = async (request, response) => {
-      await request.decisions?.api.settle(5);
+      await (response?.locals ?? request).decisions?.api.settle(5);
       return answer("ok", response);
     };
     for (const [url, want] of [

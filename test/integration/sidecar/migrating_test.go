@@ -44,7 +44,7 @@ func TestMovingFromNodeLibraries(t *testing.T) {
 		})
 	}
 	t.Run("a refund of failed requests", func(t *testing.T) {
-		story := strings.Replace(read(t, "testdata/migrating/refund.mjs"), marker, inlineCode(t, page, "request.decisions.api.settle("), 1)
+		story := strings.Replace(read(t, "testdata/migrating/refund.mjs"), marker, inlineCode(t, page, "response.locals.decisions.api.settle("), 1)
 		code := snippet(t, page, "js", 0) + story
 		if got, want := program.Must(t, nodeJS.command(t, dir, code, s.env()...)), "5 passwords were checked; api has counted 0"; got != want {
 			t.Errorf("the story printed %q, want %q", got, want)

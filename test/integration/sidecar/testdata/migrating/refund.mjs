@@ -4,14 +4,14 @@ import express from "express";
 
 const by = (rule) => () => ({ rule, key: "guesser" });
 const refunds = [];
-const refund = (request) =>
+const refund = (response) =>
 // The guide's code.
 ;
 let checked = 0;
 
 const app = express();
 app.use(shoal.middleware(by("api")), (request, response, next) => {
-  refunds.push(once(response, "finish").then(() => refund(request)));
+  refunds.push(once(response, "finish").then(() => refund(response)));
   next();
 });
 app.get("/login", shoal.middleware(by("login by user")), (_, response) => {

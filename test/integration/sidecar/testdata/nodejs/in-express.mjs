@@ -4,8 +4,8 @@ export function authenticate(request, _response, next) {
   next();
 }
 
-app.get("/settle", async (request, response) => {
-  await request.decisions.api.settle(4);
+app.get("/settle", async (_request, response) => {
+  await response.locals.decisions.api.settle(4);
   await response.locals.decision.settle(10);
   response.send("settled");
 });

@@ -3,8 +3,8 @@ export async function authenticate(request) {
   request.user = { id: "127.0.0.1" };
 }
 
-app.get("/settle", async (request) => {
-  await request.decisions.api.settle(10);
+app.get("/settle", async (_request, reply) => {
+  await reply.locals.decisions.api.settle(10);
   return "settled";
 });
 await app.ready();
