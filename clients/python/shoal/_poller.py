@@ -4,7 +4,7 @@ import select
 
 
 class Poller:
-    """Costs less than a selector, which matters because it is asked twice for each call."""
+    """Costs less than a selector, which matters because it is asked for each call."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
