@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
@@ -185,6 +188,27 @@ func TestCallerThatHangsUpAtOnceLeavesNoPlace(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Late costs push the turns of a leaky bucket's queue back. Its requests are refused then, and no proxy times out.
+func TestQueuedRequestWaitsNoLongerThanTheQueue(t *testing.T) {
+	sim.RunReplicas(t, 1, func(s *sim.Cluster) {
+		r, rule, began := s.Replicas[0], bucket.MustRule("api", "10/second leaky burst 20"), time.Now()
+		time.AfterFunc(time.Second/2, func() { _, _ = r.Adjust(s.Context(), rule, "a", 15) })
+		var served atomic.Int64
+		offer(s, 20, 0, time.Minute, func(ctx context.Context, _ *sim.Replica) error {
+			err := callQueued(ctx, r, rule, "a")
+			if err == nil {
+				served.Add(1)
+			} else if status.Code(err) != codes.ResourceExhausted {
+				return err
+			}
+			return nil
+		})
+		if took := time.Since(began); took > 2500*time.Millisecond || served.Load() < 8 {
+			s.Errorf("%d requests are served, and the last has its answer after %v; want at least 8, within 2.5s", served.Load(), took)
+		}
+	})
 }
 
 // Usage on any replica, and the sum of the metrics, show who waits for a turn or a slot.
