@@ -26,7 +26,7 @@ const backlogRules = `rules:
 const (
 	// backlogPeriod is how long the workers keep coming back.
 	backlogPeriod = 100 * time.Second
-	// processesOfAPool share the workers. One process books only 32 turns, and the queue at the sidecars
+	// processesOfAPool share the workers. One process takes only 32 places, and the queue at the sidecars
 	// must be longer than one call may last.
 	processesOfAPool = 5
 )
@@ -110,12 +110,12 @@ func (p *pool) checkRate(ideal int64) {
 	}
 }
 
-// checkCharges checks that a rule has charged each call, and at most some more.
+// checkCharges checks that a rule has charged each call once, but for a tolerance.
 func (p *pool) checkCharges(s *sidecar, rule string, tolerance int64) {
 	used, calls := s.used(p.t, rule, p.key), p.granted.Load()
 	p.t.Logf("%d charges for %d calls", used, calls)
-	if used < calls || used > calls+tolerance {
-		p.t.Errorf("%d calls have used %d of the quota, want at most %d more", calls, used, tolerance)
+	if used < calls-tolerance || used > calls+tolerance {
+		p.t.Errorf("%d calls have used %d of the quota, want a difference of at most %d", calls, used, tolerance)
 	}
 }
 
@@ -202,17 +202,18 @@ func TestBacklogsBehindBalancers(t *testing.T) {
 			for i := range 30 {
 				p.workers.Go(func() { p.run(p.clients[i%len(p.clients)], "wait", fields{"rule": "few", "wait": 90}) })
 			}
-			program.AwaitTrue(p.t, "30 booked turns", func() bool { return crashed[1].used(p.t, "few", p.key) >= 30 })
+			program.AwaitTrue(p.t, "a line", func() bool { return crashed[1].usage(p.t, "few", p.key).Waiting >= 20 })
 			isWaiting()
 			p.workers.Wait()
 			p.t.Logf("30 calls took %v", time.Since(*p.first.Load()).Round(100*time.Millisecond))
-			p.checkCharges(crashed[1], "few", 3) // the turns of the next 3 s are calls in flight
+			// The crash can lose the copy of the last charge, or the answer that grants it.
+			p.checkCharges(crashed[1], "few", 1)
 		}, func() {
 			awaitCopies(t, crashed)
 			_ = crashed[0].stop(syscall.SIGKILL) // reports the signal
 		})
 	})
-	// An earlier sidecar has no tickets, so this queue is shorter than one call, and a restart costs turns.
+	// While the builds are mixed, a restart can cost turns.
 	stories.run(t, "earlier sidecars, an upgrade and a rollback", func(t *testing.T) {
 		inEachPool(t, upgraded, func(p *pool, isWaiting func()) {
 			p.startWorkers(30, "wait", paced)
@@ -228,7 +229,7 @@ func TestBacklogsBehindBalancers(t *testing.T) {
 			}
 		}, func() {
 			deploy(t, upgraded, today)
-			time.Sleep(15 * time.Second) // all workers get tickets
+			time.Sleep(15 * time.Second) // all workers get places
 			deploy(t, upgraded, before)
 		})
 	})

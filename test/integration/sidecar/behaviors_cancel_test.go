@@ -2,6 +2,8 @@
 
 package sidecar
 
+import "github.com/shoal-dev/shoal/test/integration/internal/program"
+
 // startCancellable starts a job that may get "cancel". That is an AbortSignal in Node.js, the
 // cancellation of a task under asyncio, and else a TimeoutError from a signal handler.
 func (c *client) startCancellable(op string, args fields) *job {
@@ -9,7 +11,7 @@ func (c *client) startCancellable(op string, args fields) *job {
 }
 
 var cancelBehaviors = []behavior{
-	{"a cancelled job keeps no slot and no turn", func(r *trial) {
+	{"a cancelled job keeps no slot and no place", func(r *trial) {
 		r.ownDriver()
 		c := r.real()
 		c.startCancellable("slot", r.of("one", "ttl", 3600)).holding().send("cancel").want("cancelled")
@@ -20,9 +22,11 @@ var cancelBehaviors = []behavior{
 
 		c.wait(r.of("slow", "wait", 0)).ok()
 		j := c.startCancellable("wait", r.of("slow", "wait", 3600))
-		r.awaitUsed("slow", 2)
+		waiting := func() int { return r.api.observer.usage(r.T, "slow", r.key).Waiting }
+		program.AwaitTrue(r.T, "a place in line", func() bool { return waiting() == 1 })
 		j.send("cancel").want("cancelled")
-		r.awaitUsed("slow", 1)
+		program.AwaitTrue(r.T, "an empty line", func() bool { return waiting() == 0 })
+		r.checkUsed("slow", 1)
 	}},
 	{"a call that was cancelled keeps nothing that it is granted", func(r *trial) {
 		r.ownDriver()
@@ -61,6 +65,22 @@ var cancelBehaviors = []behavior{
 		j.send("cancel")
 		claim.reply(ticketReply("t", distantTurn, 0.1))
 		m.nextRefund("t").reply(allowedReply("r"))
+		j.want("cancelled")
+		m.quiet(pause)
+	}},
+	{"a cancellation during a claim gives back the turn that it finds", func(r *trial) {
+		if r.kind == blockingPython {
+			return // it hangs up, and the sidecar refunds the turn
+		}
+		r.ownDriver()
+		c, m := r.mocked()
+		j := c.startCancellable("wait", r.of("api", "wait", 600))
+		m.nextBooking().reply(ticketReply("t", distantTurn, 0.1))
+		claim := m.nextClaim()
+		j.send("cancel")
+		m.nextRefund("t").reply(allowedReply("r2"))
+		claim.reply(allowedReply("r"))
+		m.nextRefund("r").reply(allowedReply("r2"))
 		j.want("cancelled")
 		m.quiet(pause)
 	}},

@@ -30,7 +30,8 @@ func startSidecars(t *testing.T, n int, rules string) []*sidecar {
 	return startSidecarsOf(t, program.BuildSidecar(t), n, rules)
 }
 
-func startSidecarsOf(t *testing.T, shoal string, n int, rules string) (sidecars []*sidecar) {
+// startSidecarsOf is like startSidecars, with a given program and further variables.
+func startSidecarsOf(t *testing.T, shoal string, n int, rules string, variables ...string) (sidecars []*sidecar) {
 	t.Helper()
 	dir, addresses := t.TempDir(), program.FreeAddresses(t, 3*n)
 	rulesFile := write(t, dir, "rules.yaml", rules)
@@ -38,6 +39,7 @@ func startSidecarsOf(t *testing.T, shoal string, n int, rules string) (sidecars 
 	for i := range n {
 		s := &sidecar{gossip: addresses[i], api: addresses[n+i], operations: addresses[2*n+i], program: shoal}
 		env := []string{"SHOAL_CLUSTER=test", "SHOAL_BIND=" + s.gossip, "SHOAL_SEEDS=" + seeds, "SHOAL_REQUEST_TIMEOUT=" + requestTimeout.String()}
+		env = append(env, variables...)
 		s.start = func() {
 			s.process, s.stop = startProcess(t, dir, env, s.program, "-rules", rulesFile, "-no-token", "-host", "shop.example", "-listen", s.api, "-ops", s.operations)
 		}
@@ -85,14 +87,25 @@ func (s *sidecar) call(t *testing.T, path, body string, answer any) (status int)
 	return response.StatusCode
 }
 
-// used returns the tokens that a key has used of a rule's last limit.
-func (s *sidecar) used(t *testing.T, rule, key string) int64 {
+// usage is a part of the answer of /usage.
+type usage struct {
+	Limits  []struct{ Used int64 }
+	Waiting int
+}
+
+func (s *sidecar) usage(t *testing.T, rule, key string) (u usage) {
 	t.Helper()
 	body, err := json.Marshal(fields{"rule": rule, "key": key})
 	must(t, err)
-	var usage struct{ Limits []struct{ Used int64 } }
-	if status := s.call(t, "/usage", string(body), &usage); status != http.StatusOK {
+	if status := s.call(t, "/usage", string(body), &u); status != http.StatusOK {
 		t.Fatalf("status of /usage = %d, want 200", status)
 	}
-	return usage.Limits[len(usage.Limits)-1].Used
+	return u
+}
+
+// used returns the tokens that a key has used of a rule's last limit.
+func (s *sidecar) used(t *testing.T, rule, key string) int64 {
+	t.Helper()
+	limits := s.usage(t, rule, key).Limits
+	return limits[len(limits)-1].Used
 }
