@@ -3,11 +3,13 @@ package upgrade
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -44,19 +46,22 @@ var quotas = []*bucket.Rule{
 
 var exports = bucket.MustRule("exports", "1 concurrent")
 
-const providerInterval = time.Second / 20
+var queue = bucket.MustRule("queue", "1/minute leaky burst 60")
 
-var (
-	provider = bucket.MustRule("provider", fmt.Sprint("1/", providerInterval))
-	queue    = bucket.MustRule("queue", "1/minute leaky burst 60")
-)
+// providers each let five calls pass in a second. The quota only counts the charges.
+var providers = []*bucket.Rule{
+	bucket.MustRule("pace", "5/second burst 1; 1000000/720h fixed"),
+	bucket.MustRule("window", "10/2s fixed aligned; 1000000/720h fixed"),
+	bucket.MustRule("low priority", "5/second; 1000000/720h fixed; low priority 20%"),
+}
 
 // Start starts the node, and its JSON API for the rules above.
 func (r *Replica) Start(c replica.Config, address *string) (err error) {
 	if err := r.Server.Start(c, address); err != nil {
 		return err
 	}
-	r.api, err = httpapi.New(r.Node, httpapi.Options{Rule: httpapi.Rules(append(quotas, exports, provider, queue)...), NoToken: true})
+	rules := slices.Concat(quotas, providers, []*bucket.Rule{exports, queue})
+	r.api, err = httpapi.New(r.Node, httpapi.Options{Rule: httpapi.Rules(rules...), NoToken: true})
 	return err
 }
 
@@ -66,15 +71,54 @@ type Post struct {
 	Body []byte
 }
 
-// Post returns the body of a successful call.
-func (r *Replica) Post(p Post, body *[]byte) error {
+// Reply is the answer to a Post.
+type Reply struct {
+	Status int
+	Body   []byte
+}
+
+// Try returns the reply to a call, whatever its status.
+func (r *Replica) Try(p Post, reply *Reply) error {
 	request, w := httptest.NewRequest(http.MethodPost, "http://localhost"+p.Path, bytes.NewReader(p.Body)), httptest.NewRecorder()
 	request.Header.Set("Content-Type", "application/json")
 	r.api.ServeHTTP(w, request)
-	if w.Code != http.StatusOK && w.Code != http.StatusAccepted {
-		return fmt.Errorf("%s %s: status %d: %s", p.Path, p.Body, w.Code, w.Body)
+	*reply = Reply{w.Code, w.Body.Bytes()}
+	return nil
+}
+
+// Post returns the body of a successful call.
+func (r *Replica) Post(p Post, body *[]byte) error {
+	var reply Reply
+	if err := r.Try(p, &reply); err != nil {
+		return err
 	}
-	*body = w.Body.Bytes()
+	if reply.Status != http.StatusOK && reply.Status != http.StatusAccepted {
+		return fmt.Errorf("%s %s: status %d: %s", p.Path, p.Body, reply.Status, reply.Body)
+	}
+	*body = reply.Body
+	return nil
+}
+
+// Line is a key under one of the providers.
+type Line struct {
+	Provider int // an index
+	Key      string
+}
+
+// WaitResult says how a call of Wait has ended. The zero value is a turn.
+type WaitResult struct {
+	IsClosed bool
+	Failure  string // any other error
+}
+
+// Wait waits for a turn, without a deadline.
+func (r *Replica) Wait(l Line, result *WaitResult) error {
+	_, err := r.Node.Wait(context.Background(), providers[l.Provider], l.Key, 1)
+	if errors.Is(err, bucket.ErrClosed) {
+		result.IsClosed = true
+	} else if err != nil {
+		result.Failure = err.Error()
+	}
 	return nil
 }
 
