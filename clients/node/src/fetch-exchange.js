@@ -51,7 +51,10 @@ class FetchExchange {
 
   /** @param {() => void} release */
   hold(release) {
-    this.#work = new FetchWork(this.#raw, release);
+    // Hono's handler for a WebSocket returns at the handshake, and the work lasts as its connection does.
+    const incoming = this.#args[0].env?.incoming;
+    const end = incoming?.upgrade ? () => afterClose(incoming.socket, release) : release;
+    this.#work = new FetchWork(this.#raw, end);
   }
 
   /** @param {() => unknown} handle */
@@ -90,6 +93,15 @@ class FetchExchange {
   abandon() {
     return new Response(null, { status: CLIENT_HAS_LEFT });
   }
+}
+
+/**
+ * @param {import("node:net").Socket} socket
+ * @param {() => void} action
+ */
+function afterClose(socket, action) {
+  if (socket.destroyed) action();
+  else socket.once("close", action);
 }
 
 /**

@@ -13,8 +13,8 @@ export const keyOf = (request) =>
 export const by = (rule, more) => (request) => ({ rule, key: keyOf(request), ...more });
 export const patiently = by("two", { wait: 600 });
 
-export async function work(request) {
-  await (await fetch(`${process.env.WORK_URL}?key=${keyOf(request)}`)).text();
+export async function work(request, signal) {
+  await (await fetch(`${process.env.WORK_URL}?key=${keyOf(request)}`, { signal })).text();
 }
 
 export async function* lines(request) {
