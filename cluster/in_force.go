@@ -5,10 +5,10 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/inforce"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/pb"
-	"github.com/shoal-dev/shoal/internal/spent"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -31,7 +31,7 @@ type ruleAndKey struct {
 	rule   *bucket.Rule
 	digest store.Digest // identifies the key's buckets
 	// overrideKey is the digest by which overrides are looked up. It equals digest, except that a
-	// bucket of final costs (package spent) uses the digest of its client's key.
+	// bucket of final costs (package backchannel) uses the digest of its client's key.
 	overrideKey store.Digest
 	exception   *exception.Exception // the key's exception in the rules file, or nil
 }
@@ -39,7 +39,7 @@ type ruleAndKey struct {
 func (n *Node) newRuleAndKey(rule *bucket.Rule, key string) ruleAndKey {
 	s := ruleAndKey{rule: rule, digest: n.digest(rule, key)}
 	s.overrideKey = s.digest
-	if holder, isSpentKey := spent.ClientKey(key); isSpentKey {
+	if holder, isSpentKey := backchannel.ClientKey(key); isSpentKey {
 		key, s.overrideKey = holder, n.digest(rule, holder)
 	}
 	s.exception = exception.Find(rule, key)

@@ -7,8 +7,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster/internal/routing"
 	"github.com/shoal-dev/shoal/cluster/internal/stats"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/clock"
-	"github.com/shoal-dev/shoal/internal/purpose"
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
@@ -31,12 +31,12 @@ func newForwardingHistogram() *stats.Histogram {
 // decidesRequest reports whether a Take or a Peek is the call that decides a request, and so counts
 // as a decision in the metrics.
 func decidesRequest(ctx context.Context, op *store.Request, d *bucket.Decision) bool {
-	switch purpose.Of(ctx) {
-	case purpose.Admission:
+	switch backchannel.PurposeOf(ctx) {
+	case backchannel.Admission:
 		return true
-	case purpose.PenaltyCheck:
+	case backchannel.PenaltyCheck:
 		return d.Reason != bucket.BySharedBucket
-	case purpose.FollowUp:
+	case backchannel.FollowUp:
 		return false
 	}
 	return op.Op == store.Take

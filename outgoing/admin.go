@@ -2,8 +2,8 @@ package outgoing
 
 import (
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/catalog"
-	"github.com/shoal-dev/shoal/internal/killswitch"
 )
 
 // register returns a copy of l whose rules are exempt from the kill switch. It also adds the rules
@@ -13,7 +13,7 @@ func (l limits) register() limits {
 		if rule == nil || rule.Name() == "" { // the limiter returns an error for the zero Rule
 			return rule
 		}
-		rule = killswitch.Spared(rule)
+		rule = backchannel.Spared(rule)
 		catalog.Add(l.limiter, catalog.Entry[*bucket.Rule]{Rule: rule, Source: providerKeySource()})
 		return rule
 	}

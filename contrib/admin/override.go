@@ -9,7 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/killswitch"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 )
 
 // override is a cluster.OverrideInfo as shown on the page and in JSON.
@@ -114,7 +114,7 @@ func (index overrideIndex) of(rule *bucket.Rule, digest string) (found []cluster
 // kill switch.
 func appliesTo(name string, rule *bucket.Rule) bool {
 	if name == "" {
-		return !killswitch.Spares(rule)
+		return !backchannel.KillSwitchSpares(rule)
 	}
 	return matchesName(rule, name)
 }

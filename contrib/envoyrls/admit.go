@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/middleware"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/parallel"
-	"github.com/shoal-dev/shoal/internal/spent"
 )
 
 // errSkipped marks a descriptor that was not decided, because another one denied the request.
@@ -83,7 +83,7 @@ func (s *Service) charge(ctx context.Context, descriptors []descriptorState) adm
 			desc.err = bucket.ErrNotRateLimit
 		default:
 			limited = append(limited, desc)
-			charges = append(charges, middleware.RemoteCharge{Rule: desc.Rule, Key: spent.Escape(desc.Key), Tokens: desc.tokens, Timing: desc.timing})
+			charges = append(charges, middleware.RemoteCharge{Rule: desc.Rule, Key: backchannel.EscapeKey(desc.Key), Tokens: desc.tokens, Timing: desc.timing})
 		}
 	}
 	req, denial, err := s.middleware.Admit(ctx, charges, middleware.NobodyWaits)
@@ -117,7 +117,7 @@ func (s *Service) peekForDenial(ctx context.Context, descriptors []descriptorSta
 		if desc.Rule == nil || opaque.IsConcurrent(desc.Rule) || desc.timing == middleware.Incurred {
 			return
 		}
-		desc.decision, desc.err = s.limiter.Peek(ctx, desc.Rule, spent.Escape(desc.Key), max(1, desc.tokens))
+		desc.decision, desc.err = s.limiter.Peek(ctx, desc.Rule, backchannel.EscapeKey(desc.Key), max(1, desc.tokens))
 		if !desc.isOverLimit() {
 			return
 		}

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/purpose"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 )
 
 // requestKey is the context key under which a Request returns itself.
@@ -69,7 +69,7 @@ func (req *Request[R]) OutermostContext() context.Context {
 // followUpContext returns the context for a charge that follows the decision. The client can't avoid
 // the charge by hanging up, and the metrics don't count it as another request.
 func (req *Request[R]) followUpContext() context.Context {
-	return purpose.With(context.WithoutCancel(req.Context), purpose.FollowUp)
+	return backchannel.WithPurpose(context.WithoutCancel(req.Context), backchannel.FollowUp)
 }
 
 // ContextErr returns the context's error. It reports a passed deadline even before the context's

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/spent"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 )
 
 // good and bad return logins of a user that take a second.
@@ -50,7 +50,7 @@ func TestOnlyLimitsByStatusHaveALedger(t *testing.T) {
 	s := newService(t)
 	for l, left := range map[*limit]int64{new(newLimit("status", "5/day", only(wrong))): 4, new(newLimit("after", "5/day", costAfter(1))): 5} {
 		s.want(s.wrap(respond, *l), call{status: wrong}, wrong)
-		s.wantLeft(*l, spent.Key("everybody"), left)
+		s.wantLeft(*l, backchannel.SpentKey("everybody"), left)
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/exception"
-	"github.com/shoal-dev/shoal/internal/killswitch"
 	"github.com/shoal-dev/shoal/internal/opaque"
 	"github.com/shoal-dev/shoal/internal/store"
 )
@@ -132,7 +132,7 @@ func newRuleResults(rule *bucket.Rule, all *overridesByRule) *ruleResults {
 	if rule.Plan() != "" {
 		r.ofPlan = (*all)[rule.FullName()]
 	}
-	if !killswitch.Spares(rule) {
+	if !backchannel.KillSwitchSpares(rule) {
 		r.killSwitches = (*all)[""][store.Digest{}]
 	}
 	r.usual = apply(rule, r.changesFor(specialCase{}))

@@ -1,4 +1,11 @@
-// Package killswitch says which rules the kill switch leaves alone.
+package backchannel
+
+import (
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
+)
+
+// KillSwitchSpares reports whether a rule keeps its mode under the kill switch.
 //
 // An operator uses the switch when limits deny good clients. It must not also flood a provider,
 // start all queued jobs at once, or open a login to guessing. So it spares:
@@ -7,15 +14,7 @@
 //   - the calls of package outgoing;
 //   - Node.Wait, which paces the service's own work, unless a middleware waits for a client;
 //   - Node.AdmitJob.
-package killswitch
-
-import (
-	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/opaque"
-)
-
-// Spares reports whether a rule keeps its mode under the kill switch.
-func Spares(rule *bucket.Rule) bool {
+func KillSwitchSpares(rule *bucket.Rule) bool {
 	failsClosed := rule.FailurePolicy() == bucket.Deny
 	return opaque.IsConcurrent(rule) || failsClosed || opaque.Rule(rule).IsSpared
 }

@@ -1,4 +1,4 @@
-package spent
+package backchannel
 
 import (
 	"strings"
@@ -16,16 +16,16 @@ func drawKey(t *rapid.T) string {
 func TestNoClientNamesASpentBucket(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawKey(t), drawKey(t)
-		if holder, isSpentKey := ClientKey(Escape(a)); isSpentKey {
+		if holder, isSpentKey := ClientKey(EscapeKey(a)); isSpentKey {
 			t.Errorf("the key %q names the spent bucket of %q", a, holder)
 		}
-		if Escape(a) == UnrankedKey(b) {
+		if EscapeKey(a) == UnrankedKey(b) {
 			t.Errorf("the key %q names the record %q", a, b)
 		}
-		if a != b && Escape(a) == Escape(b) {
+		if a != b && EscapeKey(a) == EscapeKey(b) {
 			t.Errorf("the keys %q and %q share a bucket", a, b)
 		}
-		if holder, isSpentKey := ClientKey(Key(a)); !isSpentKey || holder != a {
+		if holder, isSpentKey := ClientKey(SpentKey(a)); !isSpentKey || holder != a {
 			t.Errorf("the spent bucket of %q maps back to %q, %v; want the original key", a, holder, isSpentKey)
 		}
 	})
