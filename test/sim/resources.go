@@ -163,6 +163,9 @@ func (s sizer) elements(v reflect.Value) (bytes int) {
 
 func (s sizer) fields(v reflect.Value) (bytes int) {
 	t := v.Type()
+	if t.String() == "store.receiptTable" { // its size is fixed, and would hide the growth of the rest
+		return 0
+	}
 	if t.PkgPath() == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer[") {
 		// Its first field is an empty array that names the type, and its last one an
 		// unsafe.Pointer.
