@@ -95,26 +95,44 @@ func TestRepeatedSettlementsAmongManyOthers(t *testing.T) {
 	})
 }
 
-// A stream settles its running total with its first receipt, and its last receipt lowers the charge.
+// A stream settles its running total with its first receipt.
 func TestRunningTotalAtAllReplicas(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 		rule := bucket.MustRule("quota", "10000/year fixed")
 		s.Any().MustTake(rule, "ann", 5000)
 		first := takeText(s.Any(), rule, "ann", 100)
-		var last receiptText
 		for total := int64(10); total <= 300; total += 10 {
-			var err error
-			if last, err = first.settleAt(s, s.Any(), total); err != nil {
+			if _, err := first.settleAt(s, s.Any(), total); err != nil {
 				s.Fatalf("Settle(%d) = %v, want nil", total, err)
 			}
 			_, _ = first.settleAt(s, s.Any(), total-5) // a late call, which changes nothing
 			wantCharged(s, rule, "ann", 5000+total)
 		}
-		if _, err := last.settleAt(s, s.Any(), 7); err != nil {
-			s.Errorf("Settle(the last receipt) = %v, want nil", err)
-		}
-		wantCharged(s, rule, "ann", 5007)
 	})
+}
+
+// A repeat that raises a charge gets a receipt too, but the two receipts refund the charge only once.
+func TestReceiptOfARepeat(t *testing.T) {
+	for _, order := range [][2]int{{0, 1}, {1, 0}} {
+		t.Run(fmt.Sprint(order), func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				rule, a, b, c := bucket.MustRule("quota", "10000/year fixed"), s.Replicas[0], s.Replicas[1], s.Replicas[2]
+				a.MustTake(rule, "ann", 300)
+				first := takeText(a, rule, "ann", 100)
+				ofUse, errUse := first.settleAt(s, a, 40)
+				ofRepeat, errRepeat := first.settleAt(s, b, 70)
+				next := [2]receiptText{ofUse, ofRepeat}
+				_, errRefund := next[order[0]].settleAt(s, c, 0)
+				if err := errors.Join(errUse, errRepeat, errRefund); err != nil {
+					s.Fatal(err)
+				}
+				if _, err := next[order[1]].settleAt(s, a, 0); !errors.Is(err, bucket.ErrUsedReceipt) {
+					s.Errorf("the second refund = %v, want ErrUsedReceipt", err)
+				}
+				wantCharged(s, rule, "ann", 300)
+			})
+		})
+	}
 }
 
 // A replica at which the owner has refused a receipt must not take the charge's next one for used.
