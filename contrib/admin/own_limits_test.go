@@ -285,6 +285,7 @@ func TestOwnLimitAfterAnOverride(t *testing.T) {
 	page := s.browse("/peek", form("key", "big"))
 	s.want(page, `warn">The key has used 55 of the 60 per hour fixed under which it was last counted.`)
 	s.want(page, "It was last counted under an override that has ended.")
+	s.want(page, "Last counted under")
 	s.wantNot(page, " left")
 
 	s.use(bucket.MustRule("tenant", "60/hour fixed"), "ann", 1)
