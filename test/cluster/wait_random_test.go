@@ -18,6 +18,9 @@ import (
 // The rules of the search allow judgedCount tokens in each judgedPeriod, and no call costs over judgedBurst.
 const judgedCount, judgedBurst, judgedPeriod = 1000, 400, 2 * time.Second
 
+// horizon is how long before it leaves a call may be charged.
+const horizon = 250 * time.Millisecond
+
 // Callers of mixed costs and priorities wait, hang up, refund and settle for less, between blocks, resets,
 // overrides, joins and leaves. A provider judges their calls by its own count. The network takes no time, so a
 // loop of Take would get not one token more than the limit.
@@ -121,13 +124,14 @@ func (w *randomWaiters) call(ctx context.Context, p *judgingProvider, random *ra
 		}
 		return
 	}
+	estimate := cost
 	switch random.IntN(5) {
 	case 0:
 		cost = 0
 	case 1:
 		cost = 1 + random.Int64N(cost)
 	}
-	p.record(cost)
+	p.record(cost, cost < estimate)
 	_, _ = r.Settle(ctx, d.Receipt, cost) // a replica that has closed keeps the charge
 }
 
@@ -162,16 +166,17 @@ type judgingProvider struct {
 }
 
 type providerCall struct {
-	time time.Time
-	cost int64
+	time      time.Time
+	cost      int64
+	isLowered bool // it has cost less than it was charged
 }
 
-func (p *judgingProvider) record(cost int64) {
+func (p *judgingProvider) record(cost int64, isLowered bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total += cost
-	if mayBeBookedBeforeReset := time.Since(p.resetAt) <= 250*time.Millisecond; !mayBeBookedBeforeReset {
-		p.calls = append(p.calls, providerCall{time.Now(), cost})
+	if mayBeBookedBeforeReset := time.Since(p.resetAt) <= horizon; !mayBeBookedBeforeReset {
+		p.calls = append(p.calls, providerCall{time.Now(), cost, isLowered})
 	}
 }
 
@@ -216,12 +221,22 @@ func fullestLog(calls []providerCall) (used, most int64) {
 	return used, judgedCount
 }
 
+// A call is charged up to the horizon before it leaves. If a lower settlement fills the provider's bucket in between,
+// Shoal's keeps the refill that overflows there. So only after such a settlement may the level start below 0.
 func fullestBucket(calls []providerCall) (used, most int64) {
-	level := 0.0
+	refillIn := func(d time.Duration) float64 { return judgedCount * d.Seconds() / judgedPeriod.Seconds() }
+	var level float64
+	var loweredAt time.Time
 	for i, c := range calls {
-		refill := judgedCount * c.time.Sub(calls[max(0, i-1)].time).Seconds() / judgedPeriod.Seconds()
-		level = max(0, level-refill) + float64(c.cost)
+		lowest := 0.0
+		if c.time.Sub(loweredAt) <= horizon {
+			lowest = -refillIn(horizon)
+		}
+		level = max(lowest, level-refillIn(c.time.Sub(calls[max(0, i-1)].time))) + float64(c.cost)
 		used = max(used, int64(level))
+		if c.isLowered {
+			loweredAt = c.time
+		}
 	}
 	return used, judgedBurst
 }
