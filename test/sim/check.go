@@ -165,7 +165,11 @@ func (t *trial) checkDenial(c *call) {
 	if isQuota(l) {
 		wait = 0
 	}
-	if most := t.most(l, c, t.remembered(c), c.from+wait); most+c.cost <= l.Capacity() {
+	room := l.Capacity()
+	if c.method == waitMethod && l.Algorithm == bucket.LeakyBucket {
+		room = c.cost // RetryAfter is the time until its turn, at which the queue is empty
+	}
+	if most := t.most(l, c, t.remembered(c), c.from+wait); most+c.cost <= room {
 		t.violate(Early, c, "after %v, at most %d of %v are used", wait, most, l)
 	}
 	// Reports of slack and turns in a queue are debts too.
