@@ -432,3 +432,32 @@ func TestKillSwitchReleasesOnlyIncomingCalls(t *testing.T) {
 		}
 	}
 }
+
+// Two requests stand in a middleware's queue, and a call of Wait behind them. The first hangs up.
+func TestQueuedRequestsHavePlaces(t *testing.T) {
+	sim.Run(t, func(s *sim.Cluster) {
+		r, rule := s.StartAlone(), bucket.MustRule("api", "1/second leaky burst 4")
+		impatient, hangUp := context.WithCancel(s.Context())
+		var callers sync.WaitGroup
+		for _, ctx := range []context.Context{s.Context(), impatient, s.Context()} {
+			callers.Go(func() { _ = callQueued(ctx, r, rule, "a") })
+			time.Sleep(time.Millisecond)
+		}
+		callers.Go(func() { _, _ = r.Wait(s.Context(), rule, "a", 1) })
+		for _, want := range []int64{3, 2} {
+			time.Sleep(100 * time.Millisecond)
+			if u, _ := r.Usage(s.Context(), rule, "a"); u.Waiting != want || u.Limits[0].Used != 1 {
+				s.Errorf("Usage() = %+v, want %d waiting and 1 used", u, want)
+			}
+			hangUp()
+		}
+		callers.Wait()
+		var decisions int64
+		for _, d := range r.Metrics().Decisions {
+			decisions += d.Count
+		}
+		if decisions != 4 {
+			s.Errorf("the metrics count %d decisions, want one for each of the 4 callers", decisions)
+		}
+	})
+}
