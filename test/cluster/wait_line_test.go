@@ -438,6 +438,7 @@ func TestQueuedRequestsHavePlaces(t *testing.T) {
 	sim.Run(t, func(s *sim.Cluster) {
 		r, rule := s.StartAlone(), bucket.MustRule("api", "1/second leaky burst 4")
 		impatient, hangUp := context.WithCancel(s.Context())
+		defer hangUp()
 		var callers sync.WaitGroup
 		for _, ctx := range []context.Context{s.Context(), impatient, s.Context()} {
 			callers.Go(func() { _ = callQueued(ctx, r, rule, "a") })
