@@ -264,6 +264,38 @@ func TestClickThatAFrozenReplicaHolds(t *testing.T) {
 	}
 }
 
+// A click gets no majority. After the thaw a reload says so, and a click that was held runs nothing.
+func TestOutcomeOfAClickWithoutAMajority(t *testing.T) {
+	for _, replicas := range []int{2, 3} {
+		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
+			sim.RunReplicas(t, replicas, func(c *sim.Cluster) {
+				pages := pagesOf(c)
+				s := pages[0]
+				confirmed := press(s.browse("/block", form("rule", "quota", "exact", "eve", "until", "1h", "note", "scraper")), "confirmed")
+				killSwitch := s.browse("/mode", form("all", "rules", "mode", "off", "until", "1h"))
+				for _, r := range c.Replicas[1:] {
+					r.Pause()
+				}
+				link, canceled := s.submit("/block", confirmed), s.submit("/mode", press(killSwitch, "canceled"))
+				s.wantResult(s.send("GET", link, nil), "bad", "can't tell")
+				for _, r := range c.Replicas[1:] {
+					r.Resume()
+				}
+				time.Sleep(3 * time.Second)
+				for _, page := range []*httptest.ResponseRecorder{s.send("GET", link, nil), pages[1].browse("/block", confirmed)} {
+					s.wantResult(page, "bad", "Nothing has changed, because too few replicas answered")
+					s.want(page, `name="note" value="scraper"`)
+				}
+				if all := s.node.Overrides(); len(all) > 0 {
+					c.Errorf("Overrides() = %v, want none", all)
+				}
+				s.wantResult(s.send("GET", canceled, nil), "bad", "can't tell") // since it needs no majority
+				s.wantResult(s.browse("/mode", press(killSwitch, "confirmed")), "good", "It took effect")
+			})
+		})
+	}
+}
+
 // A replica freezes in the middle of a confirmation, which it finishes afterwards.
 func TestDoubtInvitesNoSecondTry(t *testing.T) {
 	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
