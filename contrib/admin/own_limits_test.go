@@ -245,6 +245,9 @@ func TestTopKeyIsJudgedByTheCurrentRule(t *testing.T) {
 		s.want(w, "Under that limit the key is denied.")
 		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "5")), "warn", "may still be denied")
 		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "1")), "good", "1 token back")
+		w = s.confirm("/limit", form("rule", "api", "exact", "acme", "limit", "200/month calendar", "until", "1h"))
+		s.want(w, "<li>api: from 3 per calendar month to 200 per calendar month.")
+		s.wantNot(w, "own limit")
 	})
 }
 
@@ -272,6 +275,7 @@ func TestOwnLimitsAfterAWeekend(t *testing.T) {
 			s.wantNot(page, " left")
 		}
 		s.want(s.send("GET", "/", nil), "100 of 100 per calendar month") // among the top keys
+		s.want(s.browse("/limit", form("rule", "api", "key", "big", "limit", "2000/month calendar", "until", "1h")), "it lowers big (from 50,000 per calendar month)")
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -46,12 +47,11 @@ type result struct {
 }
 
 // withCaveat sets IsPartial, and appends to the success message why the change may have no effect.
-// Without a reason it changes nothing.
-func (r result) withCaveat(reason string) result {
-	if reason == "" {
-		return r
+// It skips empty reasons.
+func (r result) withCaveat(reasons ...string) result {
+	if reasons = slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" }); len(reasons) > 0 {
+		r.Done, r.IsPartial = r.Done+" But "+strings.Join(reasons, " Also, "), true
 	}
-	r.Done, r.IsPartial = r.Done+" But "+reason, true
 	return r
 }
 

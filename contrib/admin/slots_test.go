@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -69,7 +70,18 @@ func TestSlotsUnderOwnLimits(t *testing.T) {
 			s.want(page, "The key holds 3 slots. The next lease lapses in 1 h")
 			s.wantNot(page, "3 of 2")
 		}
-		s.want(s.browse("/peek", acme), "The rule&#39;s usual limit is 2 concurrent.")
+		page := s.browse("/peek", acme)
+		s.want(page, "The rule&#39;s usual limit is 2 concurrent.")
+		s.want(page, "Usually 2 concurrent, but the customer&#39;s own limit may differ<input")
+		lower := func(limit string) url.Values {
+			return form("rule", "slots", "key", "acme", "limit", limit, "until", "1h")
+		}
+		s.want(s.browse("/limit", lower("2 concurrent")), "slots: from the customer&#39;s own limit to 2 concurrent.")
+		page = s.confirm("/limit", lower("3 concurrent"))
+		s.want(page, "slots: from the customer&#39;s own limit to 3 concurrent.")
+		s.wantResult(page, "warn", "But the key is still denied under slots: all its slots are in use. Also, this replaces the customer's own limit")
+		s.want(page, "Now 3 concurrent<input")
+		s.want(s.browse("/limit", lower("4 concurrent")), "from 3 concurrent to 4 concurrent.")
 		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 3 used to 0.", "A lease whose holder still runs counts again at its next renewal, and requests that run in a Go service keep their slots.")
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -163,25 +164,43 @@ func TestLookUpShowsExceptions(t *testing.T) {
 	})
 }
 
-func TestDenialsComeFirst(t *testing.T) {
-	withPlans(t, func(s *server) {
-		s.rules = append(s.rules[:2], bucket.MustRule("search", "1/day"))
-		s.use(s.rules[1], "acme", 2000)
-		s.use(s.rules[2], "acme", 1)
-		page := s.browse("/peek", form("key", "acme"))
-		var order []string
-		for _, rest := range strings.Split(page.Body.String(), `class="bucket" data-rule=`)[1:] {
-			order = append(order, rest[:strings.Index(rest, ">")])
-		}
-		if want := []string{`"search" open`, `"api@free" open`, `"api@gold"`}; !slices.Equal(order, want) {
-			s.Errorf("got %q, want %q", order, want)
-		}
-		s.want(page, "Under that limit the key is denied.")
-		s.wantNot(page, "Nothing is known")
+var bucketRow = regexp.MustCompile(`(?s)class="bucket" data-rule="(.*?)".*?class="verdict (\w+)">(.*?)[.:]`)
 
-		mistyped := s.browse("/peek", form("key", "amce"))
-		s.want(mistyped, "Nothing is known")
-		s.wantNot(mistyped, "verdict good")
+// Denials come first, and then the plan under which the key was last counted.
+func TestOrderOfALookUp(t *testing.T) {
+	withPlans(t, func(s *server) {
+		free, gold, search, moreSlots := s.rules[0], s.rules[1], bucket.MustRule("search", "1/day"), bucket.MustRule("api@large", "5 concurrent")
+		s.use(gold, "acme", 2000)
+		s.use(search, "acme", 1)
+		s.use(free, "small", 1000)
+		s.use(bucket.MustRule("api@gold", "9000/second burst 20000; quota = 5000/month calendar"), "edited", 2000)
+		for range 3 {
+			_, _, _ = s.node.AcquireLease(s.Context(), moreSlots, "busy", time.Hour)
+		}
+		time.Sleep(time.Second) // only the quotas keep their usage
+		const ifOnPlan = "This applies only if the customer has this plan"
+		rates, slots := []*bucket.Rule{free, gold, search}, []*bucket.Rule{bucket.MustRule("api@basic", "2 concurrent"), moreSlots}
+		for key, tt := range map[string]struct {
+			rules []*bucket.Rule
+			want  []string
+		}{
+			"acme":   {rates, []string{"search bad Denied", "api@gold good Allowed for a cost of 1", "api@free warn " + ifOnPlan}},
+			"small":  {rates, []string{"api@free warn " + ifOnPlan, "api@gold good " + ifOnPlan, "search plain No usage"}},
+			"edited": {rates[:2], []string{"api@free warn " + ifOnPlan, "api@gold plain The key has used 2,000 of the 5,000 per calendar month (quota) under which it was last counted"}},
+			"busy":   {slots, []string{"api@large good Allowed", "api@basic warn " + ifOnPlan}},
+			"amce":   {rates[:2], []string{"api@free plain No usage", "api@gold plain No usage"}},
+		} {
+			s.rules = tt.rules
+			page := s.browse("/peek", form("key", key)).Body.String()
+			var rows []string
+			for _, row := range bucketRow.FindAllStringSubmatch(page, -1) {
+				rows = append(rows, strings.Join(row[1:], " "))
+			}
+			if isUnknown := strings.Contains(page, "Nothing is known"); !slices.Equal(rows, tt.want) || isUnknown != (key == "amce") {
+				s.Errorf("the lookup of %s = %q, and says that nothing is known: %t; want %q", key, rows, isUnknown, tt.want)
+			}
+		}
+		s.wantNot(s.browse("/peek", form("key", "acme")), "own limit")
 	})
 }
 
