@@ -1,6 +1,10 @@
 package dashboard
 
-import "time"
+import (
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
 
 // update is the state that the page shows, except for the chart and the events. All counts are
 // totals, so a missed update does no harm.
@@ -29,6 +33,8 @@ type loadStatus struct {
 	loadForm
 	Number      int64    `json:"number"`
 	PerSecond   float64  `json:"perSecond"`   // sustained rate that the limit allows for all users
+	Period      float64  `json:"period"`      // of the limit, in seconds
+	Queues      bool     `json:"queues"`      // the saved tokens are places in a queue
 	AddsUp      bool     `json:"addsUp"`      // the chart shows sums instead of rates
 	SavedTokens int64    `json:"savedTokens"` // the most that a user can save up
 	Allowed     int64    `json:"allowed"`
@@ -48,8 +54,8 @@ func (l *load) status(o observation, now time.Duration) loadStatus {
 	bound, reasons := t.overshootBound.maxOvershoot(now)
 	return loadStatus{
 		loadForm: l.form, Number: l.number, PerSecond: l.sustainedRate(), AddsUp: l.addsUp(), SavedTokens: l.savedTokens(),
-		Allowed: t.allowed.Load(),
-		Over:    over, Bound: bound, Reasons: reasons,
+		Period: l.limit.Per.Seconds(), Queues: l.limit.Algorithm == bucket.LeakyBucket,
+		Allowed: t.allowed.Load(), Over: over, Bound: bound, Reasons: reasons,
 		Median:      float64(t.latency.Quantile(500).Microseconds()) / 1000,
 		SlackTokens: l.rule.Slack(), NoWait: o.localDecisionShare(l.rule.Name()),
 	}

@@ -27,9 +27,7 @@ async function fetchState() {
 }
 
 function show(state) {
-  series.limit = state.load.perSecond;
-  series.hasSavedTokens = state.load.savedTokens > 0;
-  series.addsUp = state.load.addsUp;
+  series.load = state.load;
   state.points.forEach(p => series.add(p));
   events.add(state.events);
   chart.mark(state.events);

@@ -59,8 +59,9 @@ export class Chart {
     draw.clip();
     this.drawAreas(draw, points, heights, x, y);
     this.drawMarks(draw, x, width - right, height);
-    this.drawLimit(draw, points, heights, x, y, width - right);
+    this.drawLimit(draw, points, heights, x, y);
     draw.restore();
+    this.drawLabels(draw, heights, y, Math.max(left, x(points[0].t)), width - right); // on a phone they may cover the axis
   }
 
   drawAxes(draw, {x, y, left, width, height, now, span, goal}) {
@@ -136,30 +137,29 @@ export class Chart {
     }
   }
 
-  drawLimit(draw, points, heights, x, y, edge) {
-    const last = heights.at(-1).most;
+  drawLimit(draw, points, heights, x, y) {
     draw.strokeStyle = variable("--text");
     draw.lineWidth = 2;
     draw.setLineDash([6, 4]);
     draw.beginPath();
     points.forEach((p, i) => draw.lineTo(x(p.t), y(heights[i].most)));
     draw.stroke();
-    draw.setLineDash([]);
-    const {addsUp, hasSavedTokens, limit} = this.series;
-    const hasBurst = ({most}) => hasSavedTokens && most > 1.02 * (addsUp ? 60 * limit : limit);
+  }
+
+  drawLabels(draw, heights, y, begin, end) {
+    const {addsUp, savedTokens, perSecond, queues} = this.series.load, burst = queues ? "queues filling" : "first burst";
+    const hasBurst = ({most}) => !addsUp && savedTokens > 0 && most > 1.02 * perSecond;
     const isInBurst = hasBurst(heights.at(-1));
-    const label = addsUp
-      ? `limit ${format(Math.round(last))}${isInBurst ? " with saved tokens" : ""}`
-      : `limit ${this.series.amount(limit)}${isInBurst ? " + first burst" : ""}`;
+    const label = `limit ${this.series.limitText()}${isInBurst ? " + " + burst : ""}`;
     draw.font = "600 " + draw.font;
-    if (!addsUp && hasBurst(heights[0]) && !isInBurst) drawBadge(draw, "first burst", x(points[0].t) + 6, y(heights[0].most), "left");
-    drawBadge(draw, label, edge - 6, y(last), "right");
+    if (hasBurst(heights[0]) && !isInBurst) drawBadge(draw, burst, begin + 6, y(heights[0].most), "left");
+    drawBadge(draw, label, end - 6, y(heights.at(-1).most), "right");
   }
 
   // describe writes a text for screen readers.
   describe() {
     const last = this.series.last();
     this.canvas.setAttribute("aria-label",
-      `All replicas together: ${this.series.amount(sum(last.allowed), "allowed")}, ${this.series.amount(last.denied, "denied")}. The limit is ${this.series.amount(last.most)}.`);
+      `All replicas together: ${this.series.amount(sum(last.allowed), "allowed")}, ${this.series.amount(last.denied, "denied")}. The limit is ${this.series.limitText()}.`);
   }
 }

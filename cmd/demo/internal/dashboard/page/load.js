@@ -46,13 +46,20 @@ export function show({load, replicas, unity, sidesDecideAlone}, series) {
   setText($("summary"), summary(load, unity, series.answeredPerSecond()));
   const last = series.last();
   setText($("chartTitle"), series.addsUp ? "Requests in the last minute" : "Requests per second");
-  $("saved").hidden = !(series.addsUp && series.hasSavedTokens);
-  setText($("saved"), `Each user starts with ${format(load.savedTokens)} saved ${load.savedTokens === 1 ? "token" : "tokens"}, and saves unused ones up to that number. They pass on top of the limit's rate.`);
+  $("saved").hidden = !(series.addsUp && load.savedTokens > 0);
+  setText($("saved"), explainSavedTokens(load));
   setText($("allowedRate"), series.amount(sum(last.allowed)));
   setText($("deniedRate"), series.amount(last.denied));
   setText($("median"), load.median < 10 ? load.median.toFixed(1) + " ms" : format(Math.round(load.median)) + " ms");
   setText($("noWait"), Math.round(load.noWait * 100) + " %");
   showVerdict(load);
+}
+
+function explainSavedTokens({savedTokens, queues}) {
+  const amount = noun => `${format(savedTokens)} ${noun}${savedTokens === 1 ? "" : "s"}`;
+  return queues
+    ? `Each user has a queue for ${amount("request")}. Requests leave it at the limit's rate, but the chart counts them when they enter.`
+    : `Each user starts with ${amount("saved token")}, and saves unused ones up to that number. They pass on top of the limit's rate.`;
 }
 
 function title(replicas, unity, sidesDecideAlone) {

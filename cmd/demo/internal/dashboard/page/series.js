@@ -8,13 +8,15 @@ const minute = 60_000; // milliseconds
 const smoothing = 2000; // a rate is the mean of this time
 const warmUp = 500; // the start of a load, which is in no rate
 const delay = 400; // between the newest point and the right edge, so that the chart moves evenly
+const units = {day: 86400, hour: 3600, minute: 60, second: 1}; // in seconds
 const nothing = {allowed: {}, denied: 0, most: 0};
 
 export class Series {
   points = [];
-  limit = 0; // requests per second that the limit allows in the long run
-  hasSavedTokens = false; // whether users can save tokens up
-  addsUp = false; // whether the chart shows sums, because a rate would say nothing about the limit
+  load = {}; // loadStatus in update.go
+
+  // addsUp is whether the chart shows sums, because a rate would say nothing about the limit.
+  get addsUp() { return this.load.addsUp; }
 
   // add takes the next point. The first point of another load removes all earlier points.
   add(p) {
@@ -76,6 +78,17 @@ export class Series {
     if (!this.points.at(-1)?.rate) return "–"; // the load has only just started
     const number = format(Math.round(n));
     return (this.addsUp ? `${number} ${word} in a minute` : `${number}/s ${word}`).replace("  ", " ").trim();
+  }
+
+  // limitText returns the limit of all users together, such as "250/s" or "50/hour + saved tokens". Only
+  // sums show what passes on top of it for long.
+  limitText() {
+    const {perSecond, period, savedTokens, queues} = this.load;
+    if (!this.addsUp) return `${format(perSecond)}/s`;
+    const seconds = Math.max(60, period), unit = Object.keys(units).find(u => seconds % units[u] === 0) ?? "second";
+    const per = seconds === units[unit] ? `/${unit}` : ` per ${format(seconds / units[unit])} ${unit}s`;
+    const extra = queues ? " + queues" : " + saved tokens";
+    return format(perSecond * seconds) + per + (savedTokens > 0 ? extra : "");
   }
 }
 
