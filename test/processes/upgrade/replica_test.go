@@ -46,8 +46,6 @@ var quotas = []*bucket.Rule{
 
 var exports = bucket.MustRule("exports", "1 concurrent")
 
-var queue = bucket.MustRule("queue", "1/minute leaky burst 60")
-
 // providers each let five calls pass in a second. The quota only counts the charges.
 var providers = []*bucket.Rule{
 	bucket.MustRule("pace", "5/second burst 1; 1000000/720h fixed"),
@@ -60,7 +58,7 @@ func (r *Replica) Start(c replica.Config, address *string) (err error) {
 	if err := r.Server.Start(c, address); err != nil {
 		return err
 	}
-	rules := slices.Concat(quotas, providers, []*bucket.Rule{exports, queue})
+	rules := slices.Concat(quotas, providers, []*bucket.Rule{exports})
 	r.api, err = httpapi.New(r.Node, httpapi.Options{Rule: httpapi.Rules(rules...), NoToken: true})
 	return err
 }

@@ -162,13 +162,6 @@ func (w *workers) waitWithTicket(l Line) error {
 				return reply
 			}
 			delete(fields, "receipt")
-		case http.StatusBadRequest:
-			// The earlier commit rejects the tickets of this build.
-			if reply.Field != "receipt" {
-				return reply
-			}
-			delete(fields, "receipt")
-			time.Sleep(retryDelay)
 		case http.StatusServiceUnavailable:
 			time.Sleep(retryDelay)
 		default:
@@ -183,7 +176,6 @@ func (w *workers) waitWithTicket(l Line) error {
 type waitReply struct {
 	Reply      `json:"-"`
 	Receipt    string
-	Field      string
 	RetryAfter float64 `json:"retry_after"`
 }
 
