@@ -30,7 +30,9 @@ async function send(path, options, answer) {
 
 for (const li of document.querySelectorAll(".requests li")) {
   const code = li.querySelector("code"), [path, options] = parse(code.textContent);
-  code.textContent = code.textContent.replace(path, location.origin + path);
+  // A phone may break the line before each segment of the path.
+  const segments = path.split(/(?=\/)/).flatMap(segment => [document.createElement("wbr"), segment]);
+  code.replaceChildren(code.textContent.replace(path, location.origin), ...segments);
   const button = document.createElement("button"), answer = document.createElement("output");
   button.type = "button";
   button.textContent = "Send";
