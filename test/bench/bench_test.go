@@ -31,12 +31,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestEverySystem runs the whole program with every system.
+// TestEverySystem runs the whole program with every system, and several rules.
 func TestEverySystem(t *testing.T) {
 	for _, e := range systems() {
-		load := []string{"-callers", "1,8"}
+		load := []string{"-callers", "1,8", "-rules", "3"}
 		if _, ok := e.system.(connector); !ok {
-			load = []string{"-replicas", "2", "-rates", "200,400", "-together", "2"}
+			load = []string{"-replicas", "2", "-rates", "200,400", "-together", "2", "-rules", "3"}
 		}
 		t.Run(e.name, func(t *testing.T) { runBriefly(t, e.name, load...) })
 	}
@@ -177,7 +177,7 @@ func TestDeadOwner(t *testing.T) {
 	s := running{name: e.name}
 	defer s.wait()
 	defer cancel()
-	if err := s.start(ctx, e, 0, 10); err != nil {
+	if err := s.start(ctx, e, 0, Shape{10, 1, benchLimits()}); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.all[0].Command.Process.Kill(); err != nil {
@@ -198,7 +198,7 @@ func TestPipelinedHasOneConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = servers[0].Command.Wait() })
-	a, err := pipelined{}.connect(t.Context(), address, 100)
+	a, err := pipelined{}.connect(t.Context(), address, Shape{Keys: 100, Rules: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,6 +305,8 @@ func TestFlags(t *testing.T) {
 		{"-time 1ms", "-time: 1ms"},
 		{"-warmup -1s", "-warmup: -1s"},
 		{"-keys 0", "-keys: 0"},
+		{"-rules 17", "-rules: 17"},
+		{"-limits 5/minute", "-limits: with a slack of 1000: "},
 		{"-profile /nowhere/at/all", "not a dir"},
 		{"shoal", `unexpected argument "shoal"`},
 		{"-colour", "colour"},

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
 )
 
 // plan has the settings of the command line.
@@ -25,7 +27,7 @@ type plan struct {
 	rounds     int
 	time       time.Duration // length of a measurement
 	warmup     time.Duration // before each measurement
-	keys       int
+	shape      Shape
 	pin        bool
 	json       string // file, or ""
 	profile    string // directory, or ""
@@ -55,6 +57,7 @@ func (e helpError) Is(target error) bool { return target == flag.ErrHelp }
 const (
 	maxCallers  = 100_000
 	maxKeys     = 10_000_000
+	maxRules    = 16
 	maxRate     = 1_000_000
 	maxReplicas = 100
 	minDuration = 10 * time.Millisecond
@@ -78,7 +81,9 @@ func parsePlan(args []string) (plan, error) {
 	f.IntVar(&p.rounds, "rounds", 5, "number of rounds; each round measures every system")
 	f.DurationVar(&p.time, "time", time.Second, "length of a measurement")
 	f.DurationVar(&p.warmup, "warmup", 200*time.Millisecond, "time for which the callers run before each measurement")
-	f.IntVar(&p.keys, "keys", 10_000, "number of different keys, chosen at random")
+	f.IntVar(&p.shape.Keys, "keys", 10_000, "number of different keys of a rule, chosen at random")
+	f.IntVar(&p.shape.Rules, "rules", 1, "`number` of rules of each request, each with its own key")
+	f.StringVar(&p.shape.Limits, "limits", benchLimits(), "`text` of each of Shoal's rules; it must allow every request")
 	f.BoolVar(&p.pin, "pin", false, "keep all processes on one CPU")
 	f.StringVar(&p.json, "json", "", "write all measurements to this `file`")
 	f.StringVar(&p.profile, "profile", "", "write CPU profiles of all processes into this `directory`; profiles slow the run down")
@@ -122,8 +127,13 @@ func (p plan) validate() error {
 		return fmt.Errorf("-together: %d is not between 1 and %d", p.together, maxWaiting)
 	case p.warmup < 0:
 		return fmt.Errorf("-warmup: %v is negative", p.warmup)
-	case p.keys < 1 || p.keys > maxKeys:
-		return fmt.Errorf("-keys: %d is not between 1 and %d", p.keys, maxKeys)
+	case p.shape.Keys < 1 || p.shape.Keys > maxKeys:
+		return fmt.Errorf("-keys: %d is not between 1 and %d", p.shape.Keys, maxKeys)
+	case p.shape.Rules < 1 || p.shape.Rules > maxRules:
+		return fmt.Errorf("-rules: %d is not between 1 and %d", p.shape.Rules, maxRules)
+	}
+	if _, err := bucket.ParseRule("bench", p.shape.Limits, bucket.WithSlack(benchSlack)); err != nil {
+		return fmt.Errorf("-limits: with a slack of %d: %w", benchSlack, err)
 	}
 	for _, e := range p.systems {
 		if _, ok := e.system.(connector); !ok && slices.Contains(p.replicas, 0) {

@@ -35,7 +35,7 @@ type Connection struct {
 	Addresses []string // of the owner, or of all replicas if they own the keys themselves
 	Replica   int      // the number of this replica, from 0
 	Replicas  int      // 0 without a service
-	Keys      int
+	Shape     Shape
 }
 
 // connectTimeout is the longest time until a system decides.
@@ -49,11 +49,11 @@ func (c *Child) Connect(to Connection, _ *child.None) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(context.Background(), connectTimeout, fmt.Errorf("no decision for %v", connectTimeout))
 	defer cancel()
-	c.keys = to.Keys
+	c.keys = to.Shape.Keys
 	if s, ok := e.system.(joiner); ok && to.Replicas > 0 {
-		c.asker, err = s.join(ctx, to.Addresses, to.Replica, to.Keys)
+		c.asker, err = s.join(ctx, to.Addresses, to.Replica, to.Shape)
 	} else {
-		c.asker, err = e.system.(connector).connect(ctx, to.Addresses[0], to.Keys)
+		c.asker, err = e.system.(connector).connect(ctx, to.Addresses[0], to.Shape)
 	}
 	return err
 }

@@ -32,8 +32,8 @@ type report struct {
 	Go        string    `json:"go"`
 	Platform  string    `json:"platform"`
 	Condition string    `json:"condition"`
-	Keys      int       `json:"keys"`
-	Samples   []sample  `json:"samples"`
+	Shape
+	Samples []sample `json:"samples"`
 
 	plan plan
 }
@@ -44,7 +44,7 @@ func newReport(p plan) report {
 		Go:        runtime.Version(),
 		Platform:  runtime.GOOS + "/" + runtime.GOARCH,
 		Condition: fmt.Sprintf("%d CPUs", runtime.NumCPU()), // that this process may use
-		Keys:      p.keys,
+		Shape:     p.shape,
 		plan:      p,
 	}
 	if n := runtime.GOMAXPROCS(0); n != runtime.NumCPU() {
@@ -74,7 +74,7 @@ func (r report) write(p plan) error {
 // text returns the output of the program.
 func (r report) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s; %d keys; all processes on %s; %s %s; %s\n", r.plan.figures(), r.Keys, r.Condition, r.Go, r.Platform, r.Date.Format(time.DateOnly))
+	fmt.Fprintf(&b, "%s; %s; all processes on %s; %s %s; %s\n", r.plan.figures(), r.Shape.describe(), r.Condition, r.Go, r.Platform, r.Date.Format(time.DateOnly))
 	if others := spreadOf(r.Samples, func(s sample) float64 { return s.Others }); others.median > busyCPUs {
 		fmt.Fprintf(&b, "THE MACHINE WAS BUSY: other programs used %.1f CPUs (up to %.1f). Don't publish these figures.\n", others.median, others.max)
 	}

@@ -84,7 +84,7 @@ func runSystems(ctx context.Context, p plan, group []entry, replicas, round int)
 	}()
 	for i, e := range group {
 		all[i].name = e.name
-		if err := all[i].start(ctx, e, replicas, p.keys); err != nil {
+		if err := all[i].start(ctx, e, replicas, p.shape); err != nil {
 			return nil, fmt.Errorf("%s: %w", e.name, err)
 		}
 		if err := all[i].limitCPU(p.millicores); err != nil {
@@ -113,7 +113,7 @@ type running struct {
 
 // start starts an asker for each replica, and before that the owner, unless the replicas own the
 // keys themselves. Without replicas there is one asker.
-func (s *running) start(ctx context.Context, e entry, replicas, keys int) (err error) {
+func (s *running) start(ctx context.Context, e entry, replicas int, shape Shape) (err error) {
 	var addresses []string
 	if _, ok := e.system.(joiner); ok && replicas > 0 {
 		addresses, err = testbed.FreeAddresses(replicas)
@@ -131,7 +131,7 @@ func (s *running) start(ctx context.Context, e entry, replicas, keys int) (err e
 		s.all, s.askers = append(s.all, p), append(s.askers, p)
 	}
 	_, err = child.CallAll[Connection, child.None](s.askers, "Connect", func(i int) Connection {
-		return Connection{System: e.name, Addresses: addresses, Replica: i, Replicas: replicas, Keys: keys}
+		return Connection{System: e.name, Addresses: addresses, Replica: i, Replicas: replicas, Shape: shape}
 	})
 	if err != nil {
 		return err
