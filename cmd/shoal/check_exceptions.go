@@ -5,6 +5,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/exception"
@@ -93,7 +95,22 @@ func (g *group) list(w io.Writer, rule *bucket.Rule) {
 		if key := keyOfClient(e.Key); key != e.Key {
 			fmt.Fprintf(w, "  warning: this exception won't match its client, whose key is %q; use that key\n", key)
 		}
+		if slip := slipInKey(e.Key); slip != "" {
+			fmt.Fprintf(w, "  warning: %s\n", slip)
+		}
 	}
+}
+
+// slipInKey returns a warning about a key that is valid, but probably matches nobody, or else "".
+func slipInKey(key string) string {
+	first, _ := utf8.DecodeRuneInString(key)
+	switch {
+	case unicode.Is(unicode.Quotation_Mark, first):
+		return "the quotation marks are part of this key; remove them, or use one pair of straight ones"
+	case strings.ContainsAny(key, ",;"):
+		return "this is one key; if you mean several, give each its own line"
+	}
+	return ""
 }
 
 // warnOfMisfit warns if the exceptions don't fit the limits of a plan. It leaves out the keys for

@@ -39,12 +39,19 @@ func TestCheckWarnsOfExceptionsWithoutEffect(t *testing.T) {
 	}
 }
 
-// The escapes in Envoy's key for an IPv6 network and a path are no zone of an address.
-func TestCheckAcceptsAKeyWithSeveralValues(t *testing.T) {
-	const file = "rules: {d/remote_address/path: 5/hour}\nexceptions: {d/remote_address/path: {\"2001:db8::%2F64/%2Fa\": mode off}}"
-	var out strings.Builder
-	if err := check([]string{write(t, file)}, &out); err != nil || strings.Contains(out.String(), "warning") {
-		t.Errorf("check(%q) = %v, want no error and no warning:\n%s", file, err, &out)
+func TestCheckWarnsOfKeysThatMatchNobody(t *testing.T) {
+	for key, want := range map[string]string{
+		"acme, globex":           "give each its own line",
+		"acme;globex":            "give each its own line",
+		"“globex”":               "quotation marks",
+		"„globex“":               "quotation marks",
+		`"2001:db8::%2F64/%2Fa"`: "", // the escapes in Envoy's key for a network and a path are no zone of an address
+	} {
+		var out strings.Builder
+		err := check([]string{write(t, "rules: {d/remote_address/path: 5/hour}\nexceptions:\n  d/remote_address/path:\n    "+key+": mode off")}, &out)
+		if _, warning, _ := strings.Cut(out.String(), "warning"); err != nil || (warning == "") != (want == "") || !strings.Contains(warning, want) {
+			t.Errorf("check(exception for %s) = %v, want no error and the warning %q:\n%s", key, err, want, &out)
+		}
 	}
 }
 

@@ -19,6 +19,16 @@ func TestSlipsInFiles(t *testing.T) {
 		"rules:\n  api: 100/minute; penalty = 20/hour fixed":                   "penalty takes no =",
 		"rules:\n  api: 1,000/day":                                             "write numbers without commas",
 		"rules:\n  \u00a0api: 5/minute":                                        "invisible character U+00A0",
+		"rules:\n  login: 5/minute\n  \tapi: 9/minute\n":                       "line 3 is indented with a tab",
+		"rules:\n  login:\u00a05/minute\n  api: 9/minute\n":                    "line 2 has the invisible character U+00A0",
+		"rules:\n  login: 5/minute\n  api:\u00a09/minute\n":                    "line 3 has the invisible character U+00A0",
+		"rules:\n  api:\u00a05/minute":                                         "line 2 has the invisible character U+00A0",
+		"rules:\n  api:5/minute # at most: 5":                                  "line 2 needs a plain colon and a space",
+		"rules:\n  api：5/minute\n  login: 5/minute":                            "line 2 needs a plain colon and a space",
+		"rules:\n  - api: 5/minute":                                            "line 2 begins a list",
+		"\ufeff```yaml\nrules:\n  api: 5/minute\n```":                          "f:1:1: line 1 is a Markdown fence",
+		"~~~\nrules:\n  api: 5/minute\n~~~":                                    "line 1 is a Markdown fence",
+		api + "    acme:\u00a09/minute":                                        "line 5 has the invisible character U+00A0",
 		api + "    acme: 9/minute quota = 5000/month calendar":                 "write a semicolon",
 		api + "    acme: quota = 5,000/month calendar":                         "write numbers without commas",
 		api + "    acme\u200b: 0/minute":                                       "invisible character U+200B",
@@ -75,15 +85,24 @@ func TestFileWithManyCustomers(t *testing.T) {
 	}
 }
 
-func TestSyntaxErrorsNameInvisibleCauses(t *testing.T) {
-	for text, want := range map[string]string{
-		"rules:\n\tlogin: 5/minute\n":                       "line 2 is indented with a tab",
-		"rules:\n  login: 5/minute\n\tapi: 9/minute\n":      "found a tab character",
-		"rules:\n  login:\u00a05/minute\n  api: 9/minute\n": "line 2 has the invisible character U+00A0",
-		"rules:\n  login: 5/minute\n  api:\u00a09/minute\n": "line 3 has the invisible character U+00A0",
+func TestPlansNameTheirQuotasAlike(t *testing.T) {
+	const named, unnamed = "quota = 1000/month calendar", "5000/month calendar from 17"
+	for rest, isRefused := range map[string]bool{
+		"api@gold: " + unnamed:                        true,
+		"api@gold: Quota = " + unnamed:                true,
+		"api@gold: 5/day calendar; " + unnamed:        true,
+		"api@a: 5/second\n  api@b: " + unnamed:        true,
+		"api@gold: quota = " + unnamed:                false,
+		"api@gold: " + unnamed + "; " + named:         false,
+		"api@trial: trial = " + unnamed:               false,
+		"api@daily: 100/day calendar":                 false,
+		"api@gold: 5000/month":                        false,
+		"other: " + unnamed + "\n  other@a: " + named: true,
+		"other: " + unnamed:                           false,
 	} {
-		if _, err := rules.Parse("rules.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Parse(%q) = %v, want %q", text, err, want)
+		_, err := rules.Parse("f", []byte("rules:\n  api: 9/day calendar; "+named+"\n  "+rest))
+		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "write quota = before both") {
+			t.Errorf("Parse(%q beside a named quota) = %v, want it refused: %t", rest, err, isRefused)
 		}
 	}
 }
