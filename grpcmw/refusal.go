@@ -27,10 +27,7 @@ type Refusal struct {
 // RetryAfter returns the time until the call can pass, and false if the time is unknown or no time
 // is long enough.
 func (f Refusal) RetryAfter() (time.Duration, bool) {
-	if f.Rule == "" {
-		return 0, false
-	}
-	return ratelimitfields.UntilMoreTokens(&f.Decision)
+	return ratelimitfields.RetryAfter(&f.Decision)
 }
 
 // Penalized reports whether a penalty has denied the call, because of too many earlier denials.

@@ -54,7 +54,7 @@ func (req *request) deniedStatus(d *middleware.Denial) error {
 		return status.Errorf(codes.InvalidArgument, "the call costs more than the limit %q ever allows, which is %d; the call can never pass, so ask for less", limit, limit.Capacity())
 	}
 	var details []protoadapt.MessageV1
-	if after, known := ratelimitfields.UntilMoreTokens(longest); known {
+	if after, known := ratelimitfields.RetryAfter(longest); known {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(after)})
 	}
 	code, text := codes.Unavailable, undecidedText

@@ -15,7 +15,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/limit"
+	"github.com/shoal-dev/shoal/internal/middleware"
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
@@ -25,19 +27,19 @@ func (s *Service) response(request *rls.RateLimitRequest, descriptors []descript
 		response.OverallCode = rls.RateLimitResponse_OVER_LIMIT
 	}
 	strictest := strictestDescriptor(descriptors, over)
-	isDeniedByRules := over && !followsEnvoyRatelimit(descriptors)
+	followsRules := !followsEnvoyRatelimit(descriptors)
 	response.Statuses = make([]*rls.RateLimitResponse_DescriptorStatus, len(descriptors))
 	for i := range descriptors {
 		status := descriptors[i].status()
 		// Envoy's X-RateLimit headers show the first of the limits with the fewest tokens. In a
-		// tie, that could be another limit than the one that Retry-After describes.
-		if isDeniedByRules && status.LimitRemaining == 0 && &descriptors[i] != strictest {
+		// tie, that could be a limit that has tokens again before the next request can pass.
+		if followsRules && status.LimitRemaining == 0 && &descriptors[i] != strictest {
 			status.CurrentLimit = nil
 		}
 		response.Statuses[i] = status
 	}
 	if strictest != nil {
-		response.ResponseHeadersToAdd = s.headers(strictest, isDeniedByRules)
+		response.ResponseHeadersToAdd = s.headers(strictest, over && followsRules)
 	}
 	if s.options.Metadata {
 		response.DynamicMetadata = metadata(request, descriptors)
@@ -66,18 +68,18 @@ func (desc *descriptorState) status() *rls.RateLimitResponse_DescriptorStatus {
 		RequestsPerUnit: uint32(min(d.Limit.Count, math.MaxUint32)),
 		Unit:            unitCode(d.Limit.Per),
 	}
-	s.LimitRemaining = uint32(min(remaining(d), math.MaxUint32))
+	s.LimitRemaining = uint32(min(remaining(desc.Rule, d), math.MaxUint32))
 	s.DurationUntilReset = durationpb.New(time.Duration(secondsUntilReset(d)) * time.Second)
 	return s
 }
 
 // remaining returns the tokens to report. As in envoyproxy/ratelimit, a denial has none, even if a
 // smaller cost would pass. Otherwise Envoy's headers could show an allowing limit with fewer tokens.
-func remaining(d *bucket.Decision) int64 {
+func remaining(rule *bucket.Rule, d *bucket.Decision) int64 {
 	if !d.Allowed {
 		return 0
 	}
-	return max(0, d.Remaining)
+	return ratelimitfields.Usable(rule, d)
 }
 
 // secondsUntilReset returns the seconds until the denied request can pass, or else until the bucket
@@ -116,7 +118,7 @@ func strictestDescriptor(descriptors []descriptorState, over bool) *descriptorSt
 		if !desc.isLimitShown() || desc.isOverLimit() != over {
 			continue
 		}
-		if best == nil || desc.isStricterThan(best) {
+		if best == nil || desc.report().IsNearerToDenial(best.report()) {
 			best = desc
 		}
 	}
@@ -143,18 +145,31 @@ func (s *Service) headers(desc *descriptorState, needsRetryAfter bool) []*core.H
 
 // setRetryAfter sets the Retry-After header for a denial, unless waiting would not help.
 func setRetryAfter(h http.Header, d *bucket.Decision) {
-	if wait, known := ratelimitfields.UntilMoreTokens(d); known {
+	if wait, known := ratelimitfields.RetryAfter(d); known {
 		h.Set("Retry-After", strconv.FormatInt(ratelimitfields.RoundUp(wait, time.Second), 10))
 	}
 }
 
-// isStricterThan reports whether desc has a longer RetryAfter than other if both are denied, or
-// fewer tokens left if both are allowed.
-func (desc *descriptorState) isStricterThan(other *descriptorState) bool {
-	if desc.isOverLimit() {
-		return desc.decision.RetryAfter > other.decision.RetryAfter
+func (desc *descriptorState) report() middleware.Report {
+	return middleware.Report{Rule: desc.Rule, Key: backchannel.EscapeKey(desc.Key), Decision: &desc.decision}
+}
+
+// reportOf returns the decision for the span of a request, given the results of decideAll. Unlike the
+// response, the span also shows rules that aren't enforced.
+func reportOf(descriptors []descriptorState, over bool, err error) (nearest middleware.Report) {
+	if err != nil {
+		return nearest
 	}
-	return desc.decision.Remaining < other.decision.Remaining
+	for i := range descriptors {
+		desc := &descriptors[i]
+		if !desc.isDecided() || desc.isOverLimit() != over {
+			continue
+		}
+		if r := desc.report(); nearest.Decision == nil || r.IsNearerToDenial(nearest) {
+			nearest = r
+		}
+	}
+	return nearest
 }
 
 // toValidUTF8 replaces invalid UTF-8, which would make encoding the response fail.
@@ -163,8 +178,8 @@ func toValidUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 // RateLimitHeaders can be used as Options.Headers. It sets RateLimit-Limit, RateLimit-Remaining,
 // and RateLimit-Reset in seconds (draft-ietf-httpapi-ratelimit-headers-03), as envoyproxy/ratelimit
 // does if its custom headers are enabled.
-func RateLimitHeaders(h http.Header, _ *bucket.Rule, d bucket.Decision) {
+func RateLimitHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
 	h.Set("RateLimit-Limit", strconv.FormatInt(d.Limit.Count, 10))
-	h.Set("RateLimit-Remaining", strconv.FormatInt(remaining(&d), 10))
+	h.Set("RateLimit-Remaining", strconv.FormatInt(remaining(rule, &d), 10))
 	h.Set("RateLimit-Reset", strconv.FormatInt(secondsUntilReset(&d), 10))
 }

@@ -36,20 +36,21 @@ func TestSpanOfARequest(t *testing.T) {
 		t.Fatalf("recorded %d spans, want 2", len(spans))
 	}
 	for i, want := range []string{
-		"shoal.rule=api shoal.outcome=allowed shoal.degraded=false shoal.remaining=0",
-		"shoal.rule=api shoal.outcome=denied shoal.degraded=false shoal.remaining=0 shoal.retry_after",
+		"shoal.rule=api shoal.limit=1 per 1 hour shoal.outcome=allowed shoal.reason=none",
+		"shoal.rule=api shoal.limit=1 per 1 hour shoal.outcome=denied shoal.reason=limit",
 	} {
 		var got strings.Builder
 		for _, a := range spans[i].Attributes() {
 			fmt.Fprintf(&got, "%s=%s ", a.Key, a.Value.String())
 		}
-		if !strings.HasPrefix(got.String(), want) || strings.Contains(got.String(), secretKey) {
+		if !strings.Contains(got.String(), want) || strings.Contains(got.String(), secretKey) {
 			t.Errorf("span %d has %s, want %s", i, got.String(), want)
 		}
 	}
 }
 
-// TakeAll shows the denial, Acquire is traced, too, and calls without a recorded span work.
+// TakeAll shows the denial, a later call leaves nothing of an earlier one, Acquire is traced, too, and calls
+// without a recorded span work.
 func TestSpansOfOtherMethods(t *testing.T) {
 	recorder := tracetest.NewSpanRecorder()
 	tracer := trace.NewTracerProvider(trace.WithSpanProcessor(recorder)).Tracer("test")
@@ -58,8 +59,8 @@ func TestSpansOfOtherMethods(t *testing.T) {
 	slots := bucket.MustRule("slots", "1 concurrent")
 
 	ctx, span := tracer.Start(t.Context(), "all")
-	if ds, err := limiter.TakeAll(ctx, []bucket.Charge{{Rule: none, Key: "a", Tokens: 1}, {Rule: some, Key: "a", Tokens: 1}}); err != nil || ds[0].Allowed {
-		t.Errorf("TakeAll(none, some) = %+v, %v; want the first denied", ds, err)
+	if ds, err := limiter.TakeAll(ctx, []bucket.Charge{{Rule: some, Key: "a", Tokens: 10}, {Rule: none, Key: "a", Tokens: 1}}); err != nil || ds[1].Allowed {
+		t.Errorf("TakeAll(some, none) = %+v, %v; want the second denied", ds, err)
 	}
 	span.End()
 	ctx, span = tracer.Start(t.Context(), "shadow")
@@ -68,6 +69,7 @@ func TestSpansOfOtherMethods(t *testing.T) {
 	}
 	span.End()
 	ctx, span = tracer.Start(t.Context(), "slot")
+	_, _ = limiter.Take(ctx, none, "a", 1)
 	release, d, err := limiter.Acquire(ctx, slots, "a")
 	if err != nil || !d.Allowed {
 		t.Errorf("Acquire() = %+v, %v; want allowed", d, err)
@@ -83,9 +85,9 @@ func TestSpansOfOtherMethods(t *testing.T) {
 		for _, a := range s.Attributes() {
 			words[a.Key] = a.Value.String()
 		}
-		got = append(got, s.Name()+" "+words["shoal.rule"]+" "+words["shoal.outcome"])
+		got = append(got, fmt.Sprintf("%s: %s %s %s %q", s.Name(), words["shoal.rule"], words["shoal.outcome"], words["shoal.reason"], words["shoal.retry_after"]))
 	}
-	if want := "[all none denied shadow some would_deny slot slots allowed]"; fmt.Sprint(got) != want {
+	if want := `[all: none denied limit "" shadow: some would_deny limit "" slot: slots allowed none "0"]`; fmt.Sprint(got) != want {
 		t.Errorf("spans = %v, want %s", got, want)
 	}
 }

@@ -27,7 +27,7 @@ func Pushback(d *bucket.Decision, deadline time.Time) (value string, ok bool) {
 	if d.RetryAfter == bucket.Never {
 		return noRetry, true
 	}
-	wait, known := UntilMoreTokens(d)
+	wait, known := RetryAfter(d)
 	if !known || wait < minPushback {
 		return "", false
 	}

@@ -1,0 +1,137 @@
+package middleware
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
+)
+
+// A request can have many decisions, but a span, FromContext, the answer of the JSON API and Envoy's
+// headers have room for one. This file selects it, in the order of the RateLimit header.
+
+// Report is a decision about a request, with its rule and key.
+type Report struct {
+	Rule     *bucket.Rule // at low priority the rule in force, whose reserve an override may have changed
+	Key      string       // may be a credential
+	Decision *bucket.Decision
+}
+
+// standing says how near a decision is to a denial. The nearest comes first.
+type standing int
+
+const (
+	hasDenied standing = iota
+	wouldDeny
+	counted
+	bySlack // the remaining tokens are unknown
+	switchedOff
+)
+
+func standingOf(d *bucket.Decision) standing {
+	switch {
+	case !d.Allowed:
+		return hasDenied
+	case d.WouldDeny:
+		return wouldDeny
+	case d.BySlack:
+		return bySlack
+	case isSwitchedOff(d):
+		return switchedOff
+	}
+	return counted
+}
+
+func isSwitchedOff(d *bucket.Decision) bool {
+	return d.Path == bucket.PathOff || d.Path == bucket.PathExempt
+}
+
+// IsNearerToDenial reports whether r holds its client back more than other does.
+func (r Report) IsNearerToDenial(other Report) bool {
+	own, others := standingOf(r.Decision), standingOf(other.Decision)
+	if own != others {
+		return own < others
+	}
+	if own == hasDenied || own == wouldDeny {
+		return r.Decision.RetryAfter > other.Decision.RetryAfter
+	}
+	return ratelimitfields.IsTighter(r.Rule, r.Decision, other.Rule, other.Decision)
+}
+
+// reportOf returns the decision of c.
+func (req *Request[R]) reportOf(c *Charge[R]) Report {
+	if c.Rule.IsLowPriority() {
+		return Report{req.RuleInForce(c), c.Key, &c.Decision}
+	}
+	return Report{c.Rule, c.Key, &c.Decision}
+}
+
+// NearestToDenial returns the decision that is nearest to a denial among all middlewares in ctx. A
+// penalty counts only if it would deny. ok is false if no limit decided the request.
+func NearestToDenial[R any](ctx context.Context) (nearest Report, ok bool) {
+	return fromHandlerContext[R](ctx).nearestToDenial()
+}
+
+func (req *Request[R]) nearestToDenial() (nearest Report, ok bool) {
+	for ; req != nil; req = req.outer {
+		for _, c := range req.Charges {
+			isIdlePenalty := c.Limit.IsPenalty && !c.Decision.WouldDeny
+			if !c.Decided || isIdlePenalty {
+				continue
+			}
+			if r := req.reportOf(c); !ok || r.IsNearerToDenial(nearest) {
+				nearest, ok = r, true
+			}
+		}
+	}
+	return nearest, ok
+}
+
+// ReasonAttr returns the reason of a denial for the log. For a plain lack of tokens, the name of the limit
+// says it all, so the attribute is empty, and handlers omit it.
+func ReasonAttr(d *bucket.Decision) slog.Attr {
+	if d.Reason == bucket.ByLimit {
+		return slog.Attr{}
+	}
+	return slog.String("reason", d.Reason.String())
+}
+
+// Tracer is the limiter of otel.Trace. A request can need several calls of the limiter, and none of
+// them knows how it ends. So the calls bypass the Tracer, which learns only the result.
+type Tracer interface {
+	// Untraced returns the limiter that the Tracer wraps.
+	Untraced() bucket.Limiter
+	// TraceRequest sets the attributes of the span in ctx. r is zero if there is no decision.
+	TraceRequest(ctx context.Context, r Report, waited time.Duration)
+}
+
+// SplitTracer returns l without its Tracer, and the Tracer or nil.
+func SplitTracer(l bucket.Limiter) (bucket.Limiter, Tracer) {
+	if tracer, ok := l.(Tracer); ok {
+		return tracer.Untraced(), tracer
+	}
+	return l, nil
+}
+
+// admitAndTrace is admit, and tells the Tracer the denial, or else what the handler will learn from
+// NearestToDenial.
+func (req *Request[R]) admitAndTrace() (*Denial, error) {
+	began := time.Now()
+	denial, err := req.admit()
+	req.waited = time.Since(began)
+	waited := req.waited
+	for o := req.outer; o != nil; o = o.outer {
+		waited += o.waited
+	}
+	var report Report
+	switch {
+	case denial != nil:
+		report = req.reportOf(req.Charges[denial.Index])
+	case err == nil:
+		report, _ = req.nearestToDenial()
+	}
+	req.service.tracer.TraceRequest(req.Context, report, waited)
+	return denial, err
+}
