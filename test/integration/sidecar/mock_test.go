@@ -67,7 +67,7 @@ func ticketReply(ticket string, delay, retryAfter float64) mockReply {
 	return decisionReply(202, retryAfter, fmt.Sprintf(`"delay":%v,"receipt":%q`, delay, ticket))
 }
 
-// deniedReply takes a number of seconds, or "null". Like a sidecar of 44c37e00, it has no Retry-After.
+// deniedReply takes a number of seconds, or "null". It has no Retry-After, which the client must then add.
 func deniedReply(retryAfter any) mockReply { return decisionReply(429, retryAfter, `"delay":0`) }
 
 func problemReply(status int, field string) mockReply {
@@ -138,8 +138,7 @@ func (m *mock) serveStream(w http.ResponseWriter, r *http.Request) {
 	m.mu.Lock()
 	m.streams = append(m.streams, conn)
 	m.mu.Unlock()
-	_, port, _ := net.SplitHostPort(r.RemoteAddr)
-	fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: shoal\r\nShoal-Client-Port: %s\r\n\r\n", port)
+	io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: shoal\r\n\r\n")
 	for lines, number := bufio.NewScanner(buffered), 0; lines.Scan(); number++ {
 		path, body, _ := strings.Cut(lines.Text(), " ")
 		m.receive(&mockCall{path: path, request: r.Context(), stream: conn, number: number}, []byte(body))
