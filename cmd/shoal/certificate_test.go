@@ -3,13 +3,18 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc/credentials"
 
@@ -29,7 +34,8 @@ func TestAllPortsFollowARenewal(t *testing.T) {
 		return &tls.Config{RootCAs: authority.Pool(), NextProtos: []string{"h2", "http/1.1"}}
 	}
 	first, firstKey := authority.Issue(t, "first")
-	second, secondKey := authority.Issue(t, "second")
+	renewal := time.Now().Add(time.Minute)
+	second, secondKey := authority.IssueAt(t, "second", renewal)
 	certificateFile, keyFile := write(t, first), write(t, firstKey)
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -65,6 +71,14 @@ func TestAllPortsFollowARenewal(t *testing.T) {
 		}
 	}
 
+	for _, linger := range []int{0, -1} { // a balancer's checks, which end with a reset or without
+		conn, err := net.Dial("tcp", log.address(t, "listen"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.(*net.TCPConn).SetLinger(linger)
+		conn.Close()
+	}
 	askEnvoy(t, log.address(t, "envoy"), credentials.NewTLS(trusting()))
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: trusting(), DisableKeepAlives: true}}
 	for url, want := range map[string]int{
@@ -82,13 +96,27 @@ func TestAllPortsFollowARenewal(t *testing.T) {
 			t.Errorf("GET %s = %d, want %d", url, w.StatusCode, want)
 		}
 	}
+	w, err := client.Get("https://" + log.address(t, "ops") + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	metrics, _ := io.ReadAll(w.Body)
+	w.Body.Close()
+	expiry := fmt.Sprint(float64(renewal.Add(24 * time.Hour).Unix()))
+	if !regexp.MustCompile(`(?m)^shoal_certificate_expiry_seconds\S* ` + regexp.QuoteMeta(expiry) + `$`).Match(metrics) {
+		t.Errorf("shoal_certificate_expiry_seconds isn't the second certificate's %s:\n%s", expiry, metrics)
+	}
+	await(t, "two warnings of plain HTTP", func() bool { return strings.Count(log.String(), "sent an HTTP request") == 2 })
+	if got := strings.Count(log.String(), "handshake error"); got != 2 {
+		t.Errorf("the log has %d failed handshakes, want only the 2 of plain HTTP:\n%s", got, log)
+	}
 	stop()
 	if err := <-ended; err != nil || strings.Count(log.String(), "loaded the certificate") != 2 {
 		t.Errorf("run() = %v, want nil and two certificates in the log:\n%s", err, log)
 	}
 }
 
-// A wrong file stops a start, and is a warning in a running sidecar. Both name the file.
+// A wrong file stops a start, and is an error in the log of a running sidecar. Both name the file.
 func TestWrongCertificateFiles(t *testing.T) {
 	authority := certificate.NewAuthority(t)
 	chain, key := authority.Issue(t, "valid")
@@ -120,12 +148,56 @@ func TestWrongCertificateFiles(t *testing.T) {
 			if got, err := running.get(nil); err != nil || got.Leaf.Subject.CommonName != "valid" {
 				t.Errorf("get() = %v, want the previous certificate", err)
 			}
-			_, warning, _ := strings.Cut(log.String(), "level=WARN")
+			_, warning, _ := strings.Cut(log.String(), "level=ERROR")
 			err = run(t.Context(), []string{"-no-token", "-rules", "rules.yaml", "-tls-cert", "tls.crt", "-tls-key", "tls.key"}, io.Discard, io.Discard)
 			for _, message := range []string{warning, err.Error()} {
 				if !strings.Contains(message, tt.wantFile) || !strings.Contains(message, tt.want) {
 					t.Errorf("the message is %q, want %q and %q in it", message, tt.wantFile, tt.want)
 				}
+			}
+		})
+	}
+}
+
+// A certificate that clients would reject replaces none that they accept.
+func TestDatesOfARenewal(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, tt := range []struct {
+		name             string
+		old, new, issuer time.Duration // when each is issued, for a day
+		pause            time.Duration // before the handshake
+		want, wantError  string
+		expires          time.Duration
+	}{
+		{name: "valid", old: -time.Hour, want: "new", expires: day},
+		{name: "its issuer expires first", issuer: -time.Hour, want: "new", expires: day - time.Hour},
+		{name: "expired", new: -2 * day, want: "old", wantError: "expired at", expires: day},
+		{name: "its issuer has expired", issuer: -2 * day, want: "old", wantError: "expired at", expires: day},
+		{name: "too early", new: 3 * time.Hour, want: "old", wantError: "isn't valid before", expires: day},
+		{name: "no longer too early", new: 3 * time.Hour, pause: 3 * time.Hour, want: "new", wantError: "isn't valid before", expires: day},
+		{name: "after a start with an expired one", old: -2 * day, want: "new", wantError: "clients will reject", expires: day},
+		{name: "both have expired", old: -3 * day, new: -2 * day, want: "new", wantError: "clients will reject", expires: -day},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			authority, now, log := certificate.NewAuthority(t), time.Now(), new(output)
+			old, oldKey := authority.IssueAt(t, "old", now.Add(tt.old))
+			file := write(t, old+oldKey)
+			files, err := loadCertificate(file, file, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError})))
+			if err != nil {
+				t.Fatal(err)
+			}
+			leaf, key := authority.IssueAt(t, "new", now.Add(tt.new))
+			issuer, _ := authority.IssueAt(t, "issuer", now.Add(tt.issuer))
+			overwrite(t, file, leaf+issuer+key)
+			files.latest()
+			time.Sleep(tt.pause)
+
+			got := files.latest()
+			if name := got.parsed.Leaf.Subject.CommonName; name != tt.want || got.expires.Sub(now) != tt.expires {
+				t.Errorf("%s: latest() is the %s one, which expires after %v; want the %s one, after %v", tt.name, name, got.expires.Sub(now), tt.want, tt.expires)
+			}
+			if text := log.String(); !strings.Contains(text, tt.wantError) || (text == "") != (tt.wantError == "") {
+				t.Errorf("%s: the errors are %q, want %q", tt.name, text, tt.wantError)
 			}
 		})
 	}

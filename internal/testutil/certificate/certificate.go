@@ -24,7 +24,7 @@ type Authority struct {
 // NewAuthority returns an authority with a new key.
 func NewAuthority(t testing.TB) *Authority {
 	key := newKey(t)
-	template := newTemplate("authority")
+	template := newTemplate("authority", time.Now())
 	template.IsCA, template.KeyUsage = true, x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	check(t, err)
@@ -42,8 +42,13 @@ func (a *Authority) Pool() *x509.CertPool {
 
 // Issue returns a certificate with the given common name, and its new key.
 func (a *Authority) Issue(t testing.TB, name string) (certificatePEM, keyPEM string) {
+	return a.IssueAt(t, name, time.Now())
+}
+
+// IssueAt is like Issue at another time. The certificate is valid from an hour before it to a day after.
+func (a *Authority) IssueAt(t testing.TB, name string, now time.Time) (certificatePEM, keyPEM string) {
 	key := newKey(t)
-	template := newTemplate(name)
+	template := newTemplate(name, now)
 	template.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1)}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key.Public(), a.key)
 	check(t, err)
@@ -52,8 +57,7 @@ func (a *Authority) Issue(t testing.TB, name string) (certificatePEM, keyPEM str
 	return encode("CERTIFICATE", der), encode("PRIVATE KEY", keyDER)
 }
 
-func newTemplate(name string) *x509.Certificate {
-	now := time.Now()
+func newTemplate(name string, now time.Time) *x509.Certificate {
 	return &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(24 * time.Hour), BasicConstraintsValid: true,
 	}
