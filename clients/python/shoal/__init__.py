@@ -10,10 +10,11 @@ fake. All times are in seconds.
 The manual is docs/python.md in github.com/shoal-dev/shoal.
 """
 
-from ._asyncio.client import AsyncDecision, AsyncShoal, AsyncSlot
-from ._blocking.client import Decision, Shoal, Slot
+from ._clients.asynchronous import AsyncDecision, AsyncShoal, AsyncSlot
+from ._clients.blocking import Decision, Shoal, Slot
 from ._errors import Denied, ShoalError, Unreachable
 from ._fields import Charge, Subject
+from ._quota import Quota
 from ._retry_after import retry_after
 
 __all__ = [
@@ -23,6 +24,7 @@ __all__ = [
     "Charge",
     "Decision",
     "Denied",
+    "Quota",
     "Shoal",
     "ShoalError",
     "Slot",

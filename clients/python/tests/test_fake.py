@@ -2,8 +2,9 @@
 
 import asyncio
 import unittest
+from datetime import UTC, datetime
 
-from shoal import AsyncShoal, Denied, Shoal, Unreachable
+from shoal import AsyncShoal, Denied, Shoal, ShoalError, Unreachable
 from shoal.testing import fake
 
 from .support import new_key, used
@@ -33,6 +34,15 @@ class Fake(unittest.TestCase):
         with fake(shoal):
             for got, want in zip(answers(), real, strict=True):
                 self.assertEqual(want.keys() - got.keys(), set())
+
+    def test_quotas(self) -> None:
+        shoal, noon = Shoal(), datetime(2027, 1, 17, 12)
+        with fake(shoal) as sidecar:
+            with self.assertRaisesRegex(ShoalError, "with a zone"):
+                shoal.import_quota(rule="api", key="acme", used=7, as_of=noon)
+            shoal.import_quota(rule="api", key="acme", used=7, as_of=noon.replace(tzinfo=UTC))
+            self.assertGreater(shoal.quota(rule="api", key="acme").end, datetime.now(UTC))
+        self.assertEqual([call["path"] for call in sidecar.calls], ["/import-quota", "/quota"])
 
     def test_routes_need_no_middleware(self) -> None:
         shoal = Shoal()

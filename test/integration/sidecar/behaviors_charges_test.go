@@ -27,8 +27,13 @@ var chargeBehaviors = []behavior{
 			r.Errorf("the decision is %+v, want both RateLimit headers, and 0 remaining", allowed)
 		}
 		denied := c.take(r.of("api")).want("Denied")
-		if denied.RetryAfter == nil || *denied.RetryAfter < 3600 || denied.header("Retry-After") == "" || len(denied.Headers) != 3 {
-			r.Errorf("the denial is %+v, want a retry after many hours, and only the three headers of a limit", denied)
+		if denied.RetryAfter == nil || *denied.RetryAfter < 3600 || denied.header("Retry-After") == "" || len(denied.Headers) != 6 {
+			r.Errorf("the denial is %+v, want a retry after many hours, and only the six headers of a limit", denied)
+		}
+		for _, o := range []outcome{allowed, denied} {
+			if o.header("X-RateLimit-Limit") != "3" || o.header("X-RateLimit-Remaining") != "0" || o.header("X-RateLimit-Reset") == "" {
+				r.Errorf("the headers are %v, want X-RateLimit-* with 0 of 3", o.Headers)
+			}
 		}
 		if never := c.take(r.of("api", "cost", 4)).want("Denied"); never.RetryAfter != nil || never.header("Retry-After") != "" {
 			r.Errorf("the denial of a cost above the burst is %+v, want no time to retry", never)
@@ -156,6 +161,27 @@ var chargeBehaviors = []behavior{
 		c.call("/reset", r.of("api")).ok()
 		if o := c.call("/usage", r.of("api")).want("ok"); !strings.Contains(fmt.Sprint(o.Answer), "remaining:3") {
 			r.Errorf("the usage after a reset is %v, want 3 remaining", o.Answer)
+		}
+	}},
+	{"a quota is imported and read", func(r *trial) {
+		c, now := r.real(), time.Now().In(time.FixedZone("", -5*3600))
+		importAt := func(asOf time.Time) *job {
+			return c.start(order{Op: "importQuota", Args: r.of("plan", "used", 700, "asOf", asOf)})
+		}
+		importAt(now).ok()
+		importAt(now).ok()
+		if o := importAt(now.AddDate(-1, 0, -1)).want("ShoalError"); o.Status != http.StatusConflict {
+			r.Errorf("the error for another period is %+v, want 409", o)
+		}
+		c.take(r.of("plan")).ok()
+		quota := c.start(order{Op: "quota", Args: r.of("plan")}).want("ok").Answer
+		end, _ := time.Parse(time.RFC3339, fmt.Sprint(quota["end"]))
+		newYear := time.Date(now.UTC().Year()+1, 1, 1, 0, 0, 0, 0, time.UTC)
+		if quota["limit"] != "quota" || quota["capacity"] != 1000.0 || quota["used"] != 701.0 || !end.Equal(newYear) {
+			r.Errorf("the quota is %v, want 701 of 1000 until %v", quota, newYear)
+		}
+		if o := c.start(order{Op: "quota", Args: r.of("queue")}).want("ShoalError"); o.Status != http.StatusUnprocessableEntity {
+			r.Errorf("the error for a rule without a quota is %+v, want 422", o)
 		}
 	}},
 	{"take waits in a leaky queue", func(r *trial) {

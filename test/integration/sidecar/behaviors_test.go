@@ -18,6 +18,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -76,12 +77,13 @@ func startSharedAPI(t *testing.T) sharedAPI {
 	rules := httpapi.Rules(
 		bucket.MustRule("api", "3/year"), bucket.MustRule("rows", "10000/day fixed"),
 		bucket.MustRule("one", "1 concurrent"), bucket.MustRule("many", "50 concurrent"),
+		bucket.MustRule("plan", "10/hour; quota = 1000/year calendar"),
 		bucket.MustRule("slow", "1/30 minutes"),
 		bucket.MustRule("queue", "5/second leaky burst 20"),
 		bucket.MustRule("provider", "19/second burst 1; 10000/day fixed"),
 		bucket.MustRule("tickets", "1/2 seconds; 10000/day fixed"),
 	)
-	handler, err := httpapi.New(node, httpapi.Options{Rule: rules, Token: credential.New(token), Log: log})
+	handler, err := httpapi.New(node, httpapi.Options{Rule: rules, Token: credential.New(token), X: httpmw.XRateLimit(), Log: log})
 	must(t, err)
 	open, err := httpapi.New(node, httpapi.Options{Rule: rules, NoToken: true})
 	must(t, err)

@@ -58,8 +58,8 @@ type order struct {
 	Job     int64  `json:"job"`
 	Client  int64  `json:"client"`  // the driver creates a client at its first order
 	Options fields `json:"options"` // for the constructor
-	// Op is take, wait, slot, block, call or retryAfter. Or it concerns the job Of: settle its decision,
-	// end or fail the work in its slot, or cancel it.
+	// Op is take, wait, slot, block, quota, importQuota, call or retryAfter. Or it concerns the job Of:
+	// settle its decision, end or fail the work in its slot, or cancel it.
 	Op   string `json:"op"`
 	Of   int64  `json:"of,omitempty"`
 	Args any    `json:"args"`

@@ -1,1 +1,1 @@
-"""AsyncShoal, with its event loops and connections."""
+"""The event loops and connections of AsyncShoal."""

@@ -1,1 +1,1 @@
-"""Shoal, with its threads and sockets."""
+"""The threads and sockets of Shoal."""

@@ -2,7 +2,6 @@
 
 import errno
 import ssl
-from functools import cached_property
 from urllib.parse import quote, urlsplit
 
 from .._errors import ShoalError, Unreachable
@@ -29,10 +28,14 @@ class Endpoint:
         self.port = parts.port or (443 if self.is_tls else 80)
         self._prefix = quote(parts.path, safe="/%")
         self._headers = f"Host: {parts.netloc}\r\nShoal-Token: {token}\r\n"
+        self._tls: ssl.SSLContext | None = None
 
-    @cached_property
+    @property
     def tls(self) -> ssl.SSLContext:
-        return ssl.create_default_context()
+        # gevent replaces the class, and a context from before that can't wrap its sockets.
+        if not isinstance(self._tls, ssl.SSLContext):
+            self._tls = ssl.create_default_context()
+        return self._tls
 
     def request(self, path: str, headers: str, body: str = "") -> bytes:
         """Return a POST request. Each of the headers ends with CRLF, and body is ASCII."""

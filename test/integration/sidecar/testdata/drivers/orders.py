@@ -5,6 +5,7 @@ import os
 import sys
 import time
 import uuid
+from datetime import datetime
 
 import shoal
 
@@ -34,6 +35,8 @@ def report(order, kind, **fields):
 def report_result(order, result):
     if hasattr(result, "settle"):
         report(order, "ok", answer=result.answer, headers=dict(result.headers))
+    elif isinstance(result, shoal.Quota):
+        report(order, "ok", answer={**vars(result), "end": result.end.isoformat()})
     else:
         report(order, "ok", answer=result)
 
@@ -66,6 +69,10 @@ def begin(client, order, decisions):
             return client.wait_for_turn(**args)
         case "block":
             return client.block(**args)
+        case "quota":
+            return client.quota(**args)
+        case "importQuota":
+            return client.import_quota(as_of=datetime.fromisoformat(args.pop("asOf")), **args)
         case "call":
             return client.call(args["path"], args["body"])
         case "settle":

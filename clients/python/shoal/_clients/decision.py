@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
+from .._core.answers import headers_of
+from .._core.sidecar import Sidecar
 from .._fields import Fields
 from .._wire.reply import Reply
-from .answers import headers_of
-from .client import Client
-from .sidecar import Sidecar
+from .base import Client
 
 
 class BaseDecision:

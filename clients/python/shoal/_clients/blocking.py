@@ -4,16 +4,18 @@ import functools
 import inspect
 import os
 from collections.abc import Callable, Generator, Mapping, Sequence
+from datetime import datetime
 from typing import Any, ParamSpec, TypeVar, Unpack, cast, overload
 
-from .._core.client import Client
-from .._core.decision import BaseDecision
 from .._core.leases import Lease
-from .._core.request import Request
 from .._core.runtime import run
 from .._core.session import Session
 from .._fields import Charge, Charges, Fields, Subject, charges_of, clean
 from .._frameworks import check_not_streamed
+from .._quota import Quota, format_as_of, quota_of
+from .._request import Request
+from .base import Client
+from .decision import BaseDecision
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -82,6 +84,22 @@ class Shoal(Client):
     def block(self, *, seconds: float, **subject: Unpack[Subject]) -> None:
         """Deny a key for some time, and pause the calls that wait for its turn."""
         self.call("/block", {**subject, "seconds": seconds})
+
+    def quota(self, **subject: Unpack[Subject]) -> Quota:
+        """Return what a key has used of its rule's quota, and when the period ends.
+
+        The ShoalError has the http_status 422 if the rule has no quota, and 503 while the numbers
+        aren't exact; then try again.
+        """
+        return quota_of(self.call("/quota", subject))
+
+    def import_quota(self, *, used: int, as_of: datetime, **subject: Unpack[Subject]) -> None:
+        """Raise the usage of a quota to the count that another limiter had at the time as_of.
+
+        It is harmless to repeat. The errors are those of quota, and the http_status 409 if as_of
+        lies in another period.
+        """
+        self.call("/import-quota", {**subject, "used": used, "as_of": format_as_of(as_of)})
 
     def call(self, path: str, body: Mapping[str, object]) -> dict[str, Any]:
         """Make any call of the JSON API, such as /peek, /usage or /reset."""

@@ -2,16 +2,17 @@
 
 import math
 import os
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 
+from .._core.session import Session
 from .._errors import Unreachable
 from .._fields import Fields, clean
+from .._request import Request, current_request
 from .._sessions import Sessions
 from .._wire.endpoint import Endpoint
 from .._wire.reply import Reply
-from .request import Request, current_request
-from .session import Session
 
 
 class Client(ABC):
@@ -45,9 +46,7 @@ class Client(ABC):
         try:
             reply = await self._session().sidecar.take(charges)
         except Unreachable as error:
-            if not request.fails_open:
-                raise
-            request.warnings.note_outage(error)
+            request.service.raise_unless_failing_open(error)
             return [], {"call": 0, "status": 200, "headers": {}, "answer": {}}
         request.add_headers(reply["headers"])
         return charges, reply
@@ -55,18 +54,16 @@ class Client(ABC):
     async def _hold(self, request: Request, subject: Fields, wait: float, ttl: float) -> None:
         request.check_address(subject)
         try:
-            slot = await self._session().take_slot(subject, wait, ttl, request.fails_open)
+            slot = await self._session().take_slot(subject, wait, ttl, request.service.fails_open)
         except Unreachable as error:
-            if not request.fails_open:
-                raise
-            request.warnings.note_outage(error)
+            request.service.raise_unless_failing_open(error)
             return
         request.keep(self._sessions, slot, ttl)
         if request.has_ended:
             raise RuntimeError("the request has ended while hold waited, so it has no slot")
 
     async def _call(self, path: str, body: Mapping[str, object]) -> Fields:
-        if not (path.startswith("/") and path[1:].isalpha()):  # a line break would add a call
+        if not re.fullmatch("/[A-Za-z-]+", path):  # a line break would add a call
             raise ValueError(f"the path is {path!r}; write it like /usage")
         fields = clean(body)
         wait = fields.get("wait")

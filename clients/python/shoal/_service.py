@@ -1,28 +1,24 @@
-"""What the middleware for ASGI and for WSGI share."""
+"""What all requests of one middleware share."""
 
 import ipaddress
 import time
 
-from ._errors import Denied, Unreachable, log
-
-DECISION = "shoal.decision"  # the key in a request's scope or environ
-DENIAL_BODY = b"Too many requests\n"
+from ._errors import Unreachable, log
 
 _OUTAGE_WARNING_INTERVAL = 60
 
 
-def denial_headers(denied: Denied) -> dict[str, str]:
-    return {"Content-Type": "text/plain", "Content-Length": str(len(DENIAL_BODY)), **denied.headers}
+class Service:
+    """Whether requests fail open, and what was logged. Racing threads can only repeat a line."""
 
-
-class Warnings:
-    """What one middleware has logged. Racing threads can only repeat a line."""
-
-    def __init__(self) -> None:
+    def __init__(self, fails_open: bool) -> None:
+        self.fails_open = fails_open
         self._next_outage_warning = 0.0
         self._has_warned_of_proxy = False
 
-    def note_outage(self, error: Unreachable) -> None:
+    def raise_unless_failing_open(self, error: Unreachable) -> None:
+        if not self.fails_open:
+            raise error
         if time.monotonic() >= self._next_outage_warning:
             self._next_outage_warning = time.monotonic() + _OUTAGE_WARNING_INTERVAL
             log.warning("serving requests without limits: %s", error)

@@ -5,16 +5,18 @@ import functools
 import inspect
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
+from datetime import datetime
 from typing import Any, TypeVar, Unpack, cast, overload
 
-from .._core.client import Client
-from .._core.decision import BaseDecision
 from .._core.leases import Lease
-from .._core.request import Request
 from .._core.runtime import Steps
 from .._core.session import Session
 from .._fields import Charge, Charges, Fields, Subject, charges_of, clean
 from .._frameworks import check_not_streamed
+from .._quota import Quota, format_as_of, quota_of
+from .._request import Request
+from .base import Client
+from .decision import BaseDecision
 
 F = TypeVar("F", bound=Callable[..., Awaitable[Any] | AsyncIterator[Any]])
 
@@ -96,6 +98,14 @@ class AsyncShoal(Client):
     async def block(self, *, seconds: float, **subject: Unpack[Subject]) -> None:
         """Deny a key for some time, and pause the calls that wait for its turn."""
         await self.call("/block", {**subject, "seconds": seconds})
+
+    async def quota(self, **subject: Unpack[Subject]) -> Quota:
+        """Like Shoal.quota."""
+        return quota_of(await self.call("/quota", subject))
+
+    async def import_quota(self, *, used: int, as_of: datetime, **subject: Unpack[Subject]) -> None:
+        """Like Shoal.import_quota."""
+        await self.call("/import-quota", {**subject, "used": used, "as_of": format_as_of(as_of)})
 
     async def call(self, path: str, body: Mapping[str, object]) -> dict[str, Any]:
         """Make any call of the JSON API, such as /peek, /usage or /reset."""

@@ -1,0 +1,1 @@
+"""Shoal and AsyncShoal: the methods that users call."""

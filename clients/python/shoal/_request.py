@@ -1,0 +1,122 @@
+"""The request that is being served. Middleware provides it, and limit and hold add to it."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Iterable, Mapping
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import TypeVar
+
+from ._core.answers import on_denial
+from ._core.leases import Lease, Leases
+from ._errors import Denied
+from ._fields import Fields
+from ._frameworks import has_reached_framework
+from ._headers import Headers
+from ._service import Service
+from ._sessions import Sessions
+
+T = TypeVar("T")
+
+DECISION = "shoal.decision"  # the key in a request's scope or environ
+
+# Threads and tasks get copies of the context, so they change the Request, and not the variable.
+current: ContextVar["Request | None"] = ContextVar("shoal.request", default=None)
+
+
+class Request(ABC):
+    """Within a with statement, it is the current request."""
+
+    def __init__(self, service: Service) -> None:
+        self.service = service
+        self.has_response = False
+        self.has_ended = False
+        self.unawaited = 0  # the calls of AsyncShoal.limit and hold that haven't begun
+        self.withheld: Denied | None = None  # its refusal replaces the application's 500
+        self.leases: list[tuple[Leases, Lease]] = []  # whoever pops one must end it
+        self._headers = Headers()
+        self._denials: list[Denied] = []
+
+    def __enter__(self) -> None:
+        self._outer_request = current.set(self)
+        self._outer_listener = on_denial.set(self.note_denial)
+
+    def __exit__(self, *exception: object) -> None:
+        with suppress(ValueError):  # the garbage collector is closing a coroutine
+            on_denial.reset(self._outer_listener)
+            current.reset(self._outer_request)
+
+    @abstractmethod
+    def forwarded_for(self) -> str:
+        """Return the header X-Forwarded-For, or an empty text."""
+
+    def check_address(self, subject: Fields) -> None:
+        if "address" in subject and (forwarded_for := self.forwarded_for()):
+            self.service.check_proxy(subject["address"], forwarded_for)
+
+    def is_on_server_loop(self) -> bool:
+        """Report whether the caller runs on the event loop that serves all requests."""
+        return False
+
+    def unless_gone(self, wait: Awaitable[T]) -> Awaitable[T]:
+        """Await wait, but raise Denied if the client hangs up. Only ASGI tells of that."""
+        return wait
+
+    # The response
+
+    def add_headers(self, headers: Mapping[str, str]) -> None:
+        if not self.has_response:  # a WebSocket may charge each of its messages
+            self._headers.add(headers)
+
+    def begin_response(self, own_names: Iterable[str]) -> list[tuple[str, str]]:
+        """Return the headers to add to those that the response has, in lower case."""
+        if self.unawaited:
+            raise RuntimeError("AsyncShoal.limit or hold was called without await; add it")
+        self.has_response = True
+        self._denials.clear()  # their tracebacks refer to this request
+        return self._headers.beside(own_names)
+
+    def note_denial(self, denied: Denied) -> None:
+        """Remember a denial that may reach the framework."""
+        if not (self.has_response or self.has_ended):
+            self._denials.append(denied)
+
+    def withhold_error(self) -> bool:
+        """Report whether a framework has made its 500 of a denial, and set withheld to that."""
+        denials, self._denials = self._denials, []
+        self.withheld = next(filter(has_reached_framework, denials), None)
+        return self.withheld is not None
+
+    # Slots
+
+    @abstractmethod
+    def keep(self, sessions: Sessions, slot: Fields, ttl: float) -> None:
+        """Renew a slot until the request ends, and then release it. Any thread may call this.
+
+        The caller's own session can't do that: the event loop of an async view under WSGI ends
+        before the response, and a blocking release would stall the event loop of an ASGI server.
+        """
+
+    def _begin_lease(self, leases: Leases, slot: Fields, ttl: float) -> None:
+        self.leases.append((leases, leases.begin(slot, ttl)))
+        if self.has_ended:  # while another task or thread waited for this slot
+            self.end()
+
+    def end(self) -> list[Awaitable[object]]:
+        """Begin the releases, which go on even if nobody awaits them."""
+        self.has_ended = True
+        releases = []
+        while self.leases:
+            with suppress(IndexError):  # another thread has popped the last one
+                leases, lease = self.leases.pop()
+                releases.append(leases.end(lease))
+        return releases
+
+
+def current_request() -> Request:
+    request = current.get()
+    if request is None or request.has_ended:
+        raise RuntimeError(
+            "no request is being served. Add the Middleware of shoal.asgi or shoal.wsgi, and call"
+            " limit and hold inside a route. Elsewhere, use take and slot"
+        )
+    return request
