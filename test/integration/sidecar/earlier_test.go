@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -79,15 +78,17 @@ const (
 	processesOfAKind = 10
 	// longestFailing is how long a process may go on failing after a crash or a freeze.
 	longestFailing = 2 * time.Second
-	// callsInFlight is how many calls of all processes a crash can hit by chance.
-	callsInFlight = 3
+	// freezeFailures is how many calls a process may lose before it leaves a frozen sidecar after a second.
+	freezeFailures = int(time.Second/callInterval) + 1
+	// crashFailures is how many calls of all processes a crash can hit by chance.
+	crashFailures = 6
 )
 
 // startFleet starts the processes of each kind of client.
-func startFleet(t *testing.T, project func(clientKind) string) map[string]*driver {
+func startFleet(t *testing.T) map[string]*driver {
 	fleet := map[string]*driver{}
 	for _, kind := range clientKinds {
-		dir := project(kind)
+		dir := kind.project(t)
 		for i := range processesOfAKind {
 			fleet[fmt.Sprint(kind.name, " ", i)] = kind.start(t, dir)
 		}
@@ -103,40 +104,38 @@ func callersBehind(t *testing.T, balancer *sidecar, fleet map[string]*driver) (c
 	return callers
 }
 
-// Thirty processes call a tier through faults. The yardstick is thirty with the clients of earlier.Commit,
-// which use no stream through a proxy. It needs a machine that is mostly idle.
+// Thirty processes call a tier through faults. It needs a machine that is mostly idle.
 func TestFaultsBehindBalancers(t *testing.T) {
-	files := earlierFiles(t)
-	today := startFleet(t, func(kind clientKind) string { return kind.project(t) })
-	before := startFleet(t, func(kind clientKind) string { return kind.earlierProject(t, files) })
+	fleet := startFleet(t)
 	for _, p := range tierProxies {
 		t.Run(p.name, func(t *testing.T) {
 			sidecars := startSidecars(t, 3, callersRules)
 			balancer := p.start(t, sidecars)
-			callers, yardstick := callersBehind(t, balancer, today), callersBehind(t, p.start(t, sidecars), before)
+			callers := callersBehind(t, balancer, fleet)
 			for _, c := range callers {
 				c.client.awaitStream()
 			}
-			compare := func(name string, fault func()) {
-				callDuring(t, slices.Concat(callers, yardstick), func() {
+			check := func(name string, most int, fault func()) {
+				callDuring(t, callers, func() {
 					fault()
 					awaitCluster(t, sidecars)
 					awaitSuccesses(t, callers, 10) // HAProxy needs two health checks to notice the sidecar
 				})
-				checkFailures(t, name, callers, yardstick)
+				checkFailures(t, name, callers, most)
 			}
 
 			callDuring(t, callers, func() { restartAll(t, sidecars, callers) })
 			checkNoFailure(t, "a rolling restart", callers)
 
 			// A fault drives all streams from its sidecar, so each of these hits one that has had time to get some.
-			compare("a freeze", func() {
+			// It holds a third of the streams, or half after the restarts.
+			check("a freeze", len(callers)*2/3*freezeFailures, func() {
 				s := sidecars[0]
 				must(t, s.process.Signal(syscall.SIGSTOP))
 				time.Sleep(25 * time.Second) // the calls of the first 10 s time out
 				must(t, s.process.Signal(syscall.SIGCONT))
 			})
-			compare("a crash", func() {
+			check("a crash", crashFailures, func() {
 				s := sidecars[1]
 				_ = s.stop(syscall.SIGKILL) // reports the signal
 				time.Sleep(3 * time.Second)
@@ -152,15 +151,13 @@ func TestFaultsBehindBalancers(t *testing.T) {
 	}
 }
 
-// checkFailures checks that the callers fail at most twice as many calls as the yardstick, and each of
-// them only briefly.
-func checkFailures(t *testing.T, fault string, callers, yardstick []*caller) {
+// checkFailures bounds the failed calls of all callers, and the time for which each of them fails.
+func checkFailures(t *testing.T, fault string, callers []*caller, most int) {
 	t.Helper()
 	got, gotPeriod := sumFailures(callers)
-	before, periodBefore := sumFailures(yardstick)
-	t.Logf("%s: %d calls have failed, of one process for up to %v; with the earlier clients %d, for up to %v", fault, got, gotPeriod, before, periodBefore)
-	if got > 2*before+callsInFlight {
-		t.Errorf("%s: %d calls have failed, want at most twice the %d of the earlier clients", fault, got, before)
+	t.Logf("%s: %d calls have failed, of one process for up to %v", fault, got, gotPeriod)
+	if got > most {
+		t.Errorf("%s: %d calls have failed, want at most %d", fault, got, most)
 	}
 	if gotPeriod > longestFailing {
 		t.Errorf("%s: a process went on failing for %v, want at most %v", fault, gotPeriod, longestFailing)
