@@ -5,14 +5,18 @@ package sidecar
 import (
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-// startBalancer starts the HAProxy of the docs before three sidecars. replacements are pairs of an old
-// and a new text. The result has only the address of the API, and the process.
+// tlsSettings matches what the balancers of the docs need only for TLS.
+var tlsSettings = regexp.MustCompile(`(?m)^ *(default-server ssl|ssl_|proxy_ssl_).*| ssl( crt .*)?\b`)
+
+// startBalancer starts the HAProxy of the docs before three sidecars, with TLS only if they have it.
+// replacements are pairs of an old and a new text. The result has only the address of the API, and the process.
 func startBalancer(t *testing.T, sidecars []*sidecar, replacements ...string) *sidecar {
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
@@ -27,7 +31,7 @@ func startNginxBalancer(t *testing.T, sidecars []*sidecar, replacements ...strin
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
 	// The upstream's name becomes the Host, which sidecars without a token must know.
-	config := balancerConfig(t, "nginx", sidecars, append(replacements, "listen 7480", "listen "+address, "shoal", "shop.example"))
+	config := balancerConfig(t, "nginx", sidecars, append(replacements, "listen 7480", "listen "+address, "upstream shoal", "upstream shop.example", "://shoal", "://shop.example"))
 	process, _ := startProcess(t, dir, nil, program.NginxCommand(t, dir, config)...)
 	program.AwaitPort(t, address)
 	return &sidecar{api: address, process: process}
@@ -41,7 +45,11 @@ func balancerConfig(t *testing.T, language string, sidecars []*sidecar, replacem
 		printed := fmt.Sprintf("10.0.0.%d:7480", i+1)
 		replacements = append(replacements, printed+" port 7481", s.api+" port "+port, printed, s.api)
 	}
-	config := strings.NewReplacer(replacements...).Replace(snippet(t, "sidecar.md", language, 0))
+	config := snippet(t, "sidecar.md", language, 0)
+	if !sidecars[0].hasTLS {
+		config = strings.Replace(tlsSettings.ReplaceAllString(config, ""), "https://", "http://", 1)
+	}
+	config = strings.NewReplacer(replacements...).Replace(config)
 	if strings.Contains(config, "10.0.0.") {
 		t.Fatalf("%s would call a host of the docs:\n%s", language, config)
 	}

@@ -26,10 +26,12 @@ const pythonPage = "python.md"
 const (
 	pythonFirst = iota
 	pythonFastAPI
+	pythonOptions
 	pythonGateway
 	pythonFlask
 	pythonDjango
 	pythonDjangoDenials
+	pythonOtherFrameworks
 	pythonSlots
 	pythonProvider
 	pythonModel
@@ -61,9 +63,9 @@ func pythonRun(t *testing.T, dir, address string, args ...string) string {
 	return program.Must(t, command)
 }
 
-// pythonSidecar starts a sidecar with the rules of the page.
+// pythonSidecar starts a sidecar with the rules of the page. Its quotas don't end at midnight.
 func pythonSidecar(t *testing.T) *sidecar {
-	return startSidecars(t, 1, snippet(t, pythonPage, "yaml", 0))[0]
+	return startSidecarWithFlags(t, strings.ReplaceAll(snippet(t, pythonPage, "yaml", 0), "calendar", "fixed"), "-x-ratelimit", "seconds")
 }
 
 func TestPythonPackage(t *testing.T) {
@@ -116,7 +118,7 @@ func pythonManualProject(t *testing.T, code string) (dir string) {
 	return dir
 }
 
-// pythonRequest checks the status of a response, and that it has the header for that status.
+// pythonRequest checks the status of a response, and that it has the headers for that status.
 func pythonRequest(t *testing.T, method, url string, want int) io.ReadCloser {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, nil)
@@ -130,16 +132,25 @@ func pythonRequest(t *testing.T, method, url string, want int) io.ReadCloser {
 	if response.StatusCode != want || response.Header.Get(header) == "" {
 		t.Fatalf("%s %s = %d with %v, want %d with %s", method, url, response.StatusCode, response.Header, want, header)
 	}
+	// The limit by address is the tightest of an allowed request, and a refusal shows its own.
+	limits, remaining := response.Header.Values("X-RateLimit-Limit"), response.Header.Values("X-RateLimit-Remaining")
+	isExport := want == http.StatusOK && strings.HasSuffix(url, "/export")
+	if len(limits) != 1 || len(remaining) != 1 || isExport && limits[0] != "100" || want == http.StatusTooManyRequests && remaining[0] != "0" {
+		t.Errorf("%s %s has %v, want the X-RateLimit-* of one limit", method, url, response.Header)
+	}
 	return response.Body
 }
 
-// Endless downloads hold their slots until their callers hang up.
+// Endless downloads hold their slots until their callers hang up. A request without a slot is free.
 func pythonCheckExports(t *testing.T, s *sidecar, url string) {
 	first, second := pythonRequest(t, "GET", url+"/export", 200), pythonRequest(t, "GET", url+"/export", 200)
 	pythonRequest(t, "GET", url+"/export", 429).Close()
 	first.Close()
 	second.Close()
 	program.AwaitTrue(t, "free slots", func() bool { return s.used(t, "exports", "alice") == 0 })
+	if got := s.used(t, "downloads", "alice"); got != 2 {
+		t.Errorf("two downloads and a refusal have used %d of the quota, want 2", got)
+	}
 }
 
 // Denials become 429s, and the health check is exempt.
@@ -152,6 +163,22 @@ func pythonCheckLimits(t *testing.T, s *sidecar, url string) {
 	pythonRequest(t, "GET", url+"/export", 429).Close()
 	if status := do(t, "GET", url+"/health", ""); status != http.StatusOK {
 		t.Errorf("status of /health = %d, want 200", status)
+	}
+}
+
+// With the handlers of the manual, other frameworks answer a denial with 429, and other errors with 500.
+// So does the throttle of the migration guide.
+func TestPythonManualInOtherFrameworks(t *testing.T) {
+	t.Parallel()
+	s := startSidecars(t, 1, "rules: {api: 1/day, anon: 1/day, user: 2/day, uploads: 3/day}")[0]
+	args := append([]string{"-m", "other_frameworks", snippet(t, "migrating/flask-limiter.md", "python", 0)}, strings.Split(pythonBlock(t, pythonOtherFrameworks), "\n\n\n")...)
+	const want = `rest_framework 200 429 500
+ninja 200 429 500
+falcon 200 429 500
+bottle 200 429 500
+throttle 200 429 | 200 200 429 | 200 200 200 429`
+	if got := pythonRun(t, t.TempDir(), s.api, args...); got != want {
+		t.Errorf("the statuses are\n%s\nwant\n%s", got, want)
 	}
 }
 
@@ -185,6 +212,11 @@ func TestPythonGateway(t *testing.T) {
 		stream.Close()
 	}
 	awaitCost(3000 + 3*1001)
+
+	s.call(t, "/block", `{"rule": "model requests", "key": "large", "seconds": 3600}`, new(any))
+	pythonRequest(t, "POST", url+"complete", 429).Close()
+	awaitCost(3000 + 3*1001) // a request without a turn is free
+	s.call(t, "/reset", `{"rule": "model requests", "key": "large"}`, new(any))
 
 	s.call(t, "/adjust", `{"rule": "tokens", "key": "alice", "cost": 100000}`, new(any))
 	pythonRequest(t, "POST", url+"complete", 429).Close()
@@ -221,6 +253,16 @@ names = "bob", "BOB", " Bob", "bob ", "boB", "BOb", "", " ", "x" * 2000
 print(*(client.post("/login", params={"user": name}).status_code for name in names))`
 		if got, want := run(t, s.api, main, pythonFake), "401 401 401 401 401 429 400 400 400"; !strings.HasSuffix(got, want) {
 			t.Errorf("statuses = %q, want %q", got, want)
+		}
+	})
+	t.Run("the middleware's options", func(t *testing.T) {
+		s.call(t, "/block", `{"rule": "api", "address": "10.0.0.2", "seconds": 3600}`, new(any))
+		main := `from fastapi.testclient import TestClient
+client = TestClient(app, client=("10.0.0.2", 1))
+refused = client.get("/unknown")
+print(client.get("/health").status_code, refused.status_code, refused.text, "Retry-After" in refused.headers)`
+		if got, want := run(t, s.api, main, pythonFastAPI, pythonOptions), `404 429 {"error":"slow down"} True`; !strings.HasSuffix(got, want) {
+			t.Errorf("output = %q, want %q", got, want)
 		}
 	})
 	t.Run("provider", func(t *testing.T) {

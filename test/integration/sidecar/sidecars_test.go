@@ -16,6 +16,7 @@ import (
 // sidecar is a process of cmd/shoal, which keeps its addresses when it starts again.
 type sidecar struct {
 	gossip, api, operations string
+	hasTLS                  bool
 
 	program string // for the next start
 	start   func()
@@ -28,6 +29,17 @@ type sidecar struct {
 func startSidecars(t *testing.T, n int, rules string) []*sidecar {
 	t.Helper()
 	return startSidecarsOf(t, program.BuildSidecar(t), n, rules)
+}
+
+// startSidecarWithFlags starts a standalone sidecar with further flags.
+func startSidecarWithFlags(t *testing.T, rules string, flags ...string) *sidecar {
+	t.Helper()
+	dir, addresses := t.TempDir(), program.FreeAddresses(t, 2)
+	s := &sidecar{api: addresses[0], operations: addresses[1]}
+	args := []string{program.BuildSidecar(t), "-rules", write(t, dir, "rules.yaml", rules), "-no-token", "-listen", s.api, "-ops", s.operations}
+	s.process, s.stop = startProcess(t, dir, nil, append(args, flags...)...)
+	awaitCluster(t, []*sidecar{s})
+	return s
 }
 
 // startSidecarsOf is like startSidecars, with a given program and further variables.

@@ -33,6 +33,7 @@ def health(request):
 def export(request):
     by_address(request)
     shoal.hold(rule="exports", key=authenticate())
+    shoal.limit(rule="downloads", key=authenticate())
     is_asgi = hasattr(request, "scope")
     return StreamingHttpResponse(read_rows_asynchronously() if is_asgi else read_rows())
 
