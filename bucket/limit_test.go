@@ -155,6 +155,7 @@ func TestCapacity(t *testing.T) {
 	for text, want := range map[string]int64{
 		"10/hour": 10, "10/hour burst 3": 3, "10/hour burst 30": 30, "0/hour burst 5": 0,
 		"10/hour; 5/second; 7/minute": 5, "5/hour; 0/day": 0, "5/hour; penalty 1/day": 5, "2 concurrent": 2,
+		"100/hour; 10/second; low priority 75%": 3, "100/hour; slack 50; low priority 75%": 25,
 	} {
 		if got := bucket.MustRule("r", text).Capacity(); got != want {
 			t.Errorf("MustRule(%q).Capacity() = %d, want %d", text, got, want)
