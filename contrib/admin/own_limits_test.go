@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -99,8 +100,8 @@ func TestExampleOfAnOwnLimitFitsTheRule(t *testing.T) {
 	}
 }
 
-// The page of one sidecar knows that another one has got a call with a limit.
-func TestLimitInACallOfTheAPI(t *testing.T) {
+// The page of one sidecar finds the keys of another one's calls, and knows that one has brought a limit.
+func TestCallsOfTheAPI(t *testing.T) {
 	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
 		idle := pageOf(c, c.Replicas[1])
 		api, err := httpapi.New(c.Replicas[0].Node, httpapi.Options{Rule: httpapi.Rules(idle.rules...), NoToken: true})
@@ -113,6 +114,13 @@ func TestLimitInACallOfTheAPI(t *testing.T) {
 			if api.ServeHTTP(w, r); w.Code != http.StatusOK {
 				c.Fatalf("POST /take %s = %d %s, want 200", body, w.Code, w.Body)
 			}
+		}
+		_, _ = httpapi.New(idle.node, httpapi.Options{Rule: httpapi.Rules(), NoToken: true})
+		for key, address := range map[string]string{"eve": "192.0.2.77", `a|b\`: "2001:db8::7"} {
+			take(fmt.Sprintf(`{"rule": "quota", "key": %q, "address": %q, "cost": 1000}`, key, address))
+			page := idle.browse("/peek", form("field:key", key, "field:address", address))
+			idle.want(page, "Denied: ")
+			idle.want(idle.confirm("/reset", rowForm(page, "reset")), "from 1,000 used to 0.")
 		}
 		acme := form("rule", "quota", "key", "acme")
 		take(`{"rule": "quota", "key": "acme", "cost": 1000}`)

@@ -69,19 +69,16 @@ func (e conflictError) Error() string { return string(e) }
 // statusOf maps an action's error to an HTTP status: 4xx for a bad request, and 502 if the cluster
 // could not perform the action.
 func statusOf(err error) int {
-	if err == nil {
+	troubles := []error{bucket.ErrNoOwner, bucket.ErrNotRestored, bucket.ErrNoMemory, bucket.ErrClosed, context.Canceled, context.DeadlineExceeded}
+	switch {
+	case err == nil:
 		return http.StatusOK
-	}
-	if _, ok := errors.AsType[notFoundError](err); ok {
+	case errors.As(err, new(notFoundError)):
 		return http.StatusNotFound
-	}
-	if _, ok := errors.AsType[conflictError](err); ok {
+	case errors.As(err, new(conflictError)):
 		return http.StatusConflict
-	}
-	for _, trouble := range []error{bucket.ErrNoOwner, bucket.ErrNotRestored, bucket.ErrNoMemory, bucket.ErrClosed, context.Canceled, context.DeadlineExceeded} {
-		if errors.Is(err, trouble) {
-			return http.StatusBadGateway
-		}
+	case slices.ContainsFunc(troubles, func(trouble error) bool { return errors.Is(err, trouble) }):
+		return http.StatusBadGateway
 	}
 	return http.StatusBadRequest
 }

@@ -54,7 +54,7 @@ func TestLookUpShowsTheQueue(t *testing.T) {
 		page = s.confirm("/limit", acme)
 		s.wantResult(page, "good", "has 120 per hour")
 		s.want(page, "A new one would wait about 15 min")
-		s.want(s.confirm("/limit", form("rule", "provider", "key", "acme", "limit", "9000/hour burst 99", "until", "1h")), "room for the 30 callers in line")
+		s.want(s.confirm("/limit", form("rule", "provider", "key", "acme", "limit", "9000/hour burst 99", "until", "1h")), "callers in line, who will go within seconds")
 
 		s.ask("POST", "/block", acme)
 		s.want(s.browse("/peek", lookUp), `bad">Denied: the key is blocked`)

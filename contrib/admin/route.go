@@ -12,20 +12,10 @@ import (
 
 // This file pairs the known rules with their key functions, whose inputs make the lookup form.
 
-// plainKeySource returns a key function that uses the operator's input unchanged. It serves rules
-// for which the service passes keys directly to the node.
-func plainKeySource() catalog.Source {
-	return catalog.SingleField("key", func(key string) (string, error) {
-		if key == "" {
-			return "", keyfunc.ErrNoKey
-		}
-		return key, nil
-	})
-}
-
 // rulesWithKeySources returns each known rule once for every key function that it may be used with.
 func (a *admin) rulesWithKeySources() (all []route) {
-	fallbackSources := []catalog.Source{plainKeySource()} // key functions for rules only in Options.Rules
+	plainKey := keyfunc.VerbatimKey[any]("key", keyfunc.ErrNoKey, nil) // for keys that the service passes directly to the node
+	fallbackSources := []catalog.Source{plainKey.Source}               // for rules that are only in Options.Rules
 	for _, e := range a.routes() {
 		if e.Rule == nil {
 			fallbackSources = append(fallbackSources, e.Source)

@@ -200,6 +200,7 @@ func TestOrderOfALookUp(t *testing.T) {
 				s.Errorf("the lookup of %s = %q, and says that nothing is known: %t; want %q", key, rows, isUnknown, tt.want)
 			}
 		}
+		s.rules = rates
 		s.wantNot(s.browse("/peek", form("key", "acme")), "own limit")
 	})
 }

@@ -84,13 +84,14 @@ func startNode(t *testing.T, c cluster.Config) *cluster.Node {
 	return node
 }
 
-// pictures saves screenshots in light, in dark and on a phone, and checks that the page fits each.
+// pictures saves screenshots in light, in dark and on a phone, and checks that the page fits each. The
+// phone has 360 pixels, and enlarges the page by a quarter.
 func (p page) pictures(name string) {
 	p.t.Helper()
 	for _, look := range []struct {
 		name, scheme string
 		width        int64
-	}{{"phone", "light", 390}, {"dark", "dark", 1100}, {"light", "light", 1100}} {
+	}{{"phone", "light", 280}, {"dark", "dark", 1100}, {"light", "light", 1100}} {
 		p.do(chromedp.EmulateViewport(look.width, 800), chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
 			_, err := cdp.Call(ctx, tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 				Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: look.scheme}},

@@ -46,7 +46,6 @@ func TestDashboard(t *testing.T) {
 	p.fillChart(28)
 	p.picture("light")
 	openDashboard(t, url, 1280, 900, "dark").picture("dark")
-	openDashboard(t, url, 390, 844, "light").picture("phone")
 
 	p.click("#add")
 	p.waitForEvent("replica-4 has joined, after")
@@ -90,6 +89,17 @@ func TestDashboard(t *testing.T) {
 	p.waitFor(`/^Each user starts with 10 saved tokens/.test(document.querySelector("#saved:not([hidden])")?.textContent)`)
 	p.checkGuarantee("with a slow limit")
 	p.picture("slow")
+	for _, tt := range []struct{ limit, label, note string }{
+		{"10/hour", "50/hour + saved tokens", "They pass on top"},
+		{"20 per 5 minutes fixed", "100 per 5 minutes", ""},
+		{"30/15s fixed", "600/minute", ""},
+		{"10/minute leaky", "50/minute + queues", "a queue for 10 requests"},
+	} {
+		p.send(tt.limit)
+		p.waitFor(fmt.Sprintf(`document.getElementById("chart").ariaLabel.endsWith("The limit is %s.")`, tt.label))
+		p.shows("#saved", tt.note)
+	}
+	openDashboard(t, url, 360, 740, "light").checkPhone("phone")
 	for _, text := range errors() {
 		t.Error("an error on the page: " + text)
 	}
@@ -134,6 +144,8 @@ func TestTutorials(t *testing.T) {
 		}
 	}
 	p.picture("tutorials")
+	p.do(chromedp.EmulateViewport(360, 740))
+	p.checkPhone("tutorials-phone")
 
 	if err := demo.Stop(os.Interrupt); err != nil {
 		t.Errorf("the demo: %v\n%s", err, &demo.Stderr)
@@ -160,6 +172,30 @@ func (p page) checkFirstScreen() {
 	if len(hidden) > 0 {
 		p.t.Errorf("below the first screen: %q", hidden)
 	}
+}
+
+// checkPhone checks that a narrow page fits its screen, and can be read.
+func (p page) checkPhone(picture string) {
+	p.t.Helper()
+	faults := evaluate[[]string](p, `(() => {
+		const all = selector => [...document.querySelectorAll(selector)], faults = [];
+		if (document.documentElement.scrollWidth > innerWidth) faults.push("the page is too wide");
+		if (new Set(all("nav a").map(a => a.offsetTop)).size > 1) faults.push("the links wrap");
+		if (all("#events").some(log => log.children[5].offsetTop > log.offsetTop + log.clientHeight)) faults.push("the log is too short");
+		for (const text of all("code").flatMap(code => [...code.childNodes])) {
+			for (const word of text.textContent.matchAll(/\w+/g)) {
+				const range = new Range();
+				range.setStart(text, word.index);
+				range.setEnd(text, word.index + word[0].length);
+				if (new Set([...range.getClientRects()].filter(r => r.width).map(r => r.top)).size > 1) faults.push("a break in " + word[0]);
+			}
+		}
+		return faults;
+	})()`)
+	if len(faults) > 0 {
+		p.t.Errorf("%s: %q", picture, faults)
+	}
+	p.picture(picture)
 }
 
 // send fills in the form with the keyboard, and sends the load.
