@@ -1,8 +1,17 @@
+const { BlockList, isIPv6 } = require("node:net");
 const { warn } = require("./errors.js");
 
 /** Loopback, private and link-local addresses, and 100.64.0.0/10. */
-const NOT_PUBLIC =
-  /^(10\.|127\.|169\.254\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7])\.|::1$|f[cd]\w\w:|fe[89ab]\w:)/i;
+const NOT_PUBLIC = new BlockList();
+NOT_PUBLIC.addSubnet("10.0.0.0", 8);
+NOT_PUBLIC.addSubnet("100.64.0.0", 10);
+NOT_PUBLIC.addSubnet("127.0.0.0", 8);
+NOT_PUBLIC.addSubnet("169.254.0.0", 16);
+NOT_PUBLIC.addSubnet("172.16.0.0", 12);
+NOT_PUBLIC.addSubnet("192.168.0.0", 16);
+NOT_PUBLIC.addSubnet("::1", 128, "ipv6");
+NOT_PUBLIC.addSubnet("fc00::", 7, "ipv6");
+NOT_PUBLIC.addSubnet("fe80::", 10, "ipv6");
 
 const REMEDY = 'see "Behind nginx or HAProxy" in Shoal\'s docs/other-languages.md';
 
@@ -29,10 +38,10 @@ class AddressCheck {
   #checkProxy(address, exchange) {
     if (this.#hasWarned) return;
     const peer = address.replace(/^::ffff:/, "");
-    // Any client can send the header, so one from the internet says nothing about a proxy.
-    if (!NOT_PUBLIC.test(peer)) return;
     const forwarded = exchange.forwardedFor();
     if (!forwarded || forwarded.includes(peer)) return;
+    // Any client can send the header, so one from the internet says nothing about a proxy.
+    if (!NOT_PUBLIC.check(peer, isIPv6(peer) ? "ipv6" : "ipv4")) return;
     this.#hasWarned = true;
     warn(`the proxy at ${peer} isn't trusted, so all its clients share one bucket`, REMEDY);
   }

@@ -1,5 +1,6 @@
 const { FetchWork } = require("./fetch-work.js");
-const { CLIENT_HAS_LEFT } = require("./refusal.js");
+const { addHeaders, addHeadersToRefusal, setDenialHeaders } = require("./headers.js");
+const { CLIENT_HAS_LEFT, REFUSAL, TEXT } = require("./refusal.js");
 
 /** @import * as api from "../types/index.js" */
 
@@ -68,10 +69,8 @@ class FetchExchange {
       // The result is a copy, because a Response may be immutable, or serve many requests.
       const { status, statusText } = response;
       const headers = new Headers(response.headers);
-      for (const name in this.#headers) {
-        // An inner limit that has refused tells when to come back, and needs no other numbers.
-        if (status !== 429 || !headers.has(name)) headers.append(name, this.#headers[name]);
-      }
+      if (status === 429) addHeadersToRefusal(headers, this.#headers);
+      else addHeaders(headers, this.#headers);
       const body = this.#work ? this.#work.follow(response.body) : response.body;
       return new Response(body, { status, statusText, headers });
     } catch (error) {
@@ -82,12 +81,19 @@ class FetchExchange {
 
   /** @type {Exchange["refuse"]} */
   async refuse(denied, onDenied) {
-    if (!onDenied) return denied.getResponse();
-    const response = responseOf(await onDenied(denied, ...this.#args), "onDenied");
+    const response = onDenied
+      ? responseOf(await onDenied(denied, ...this.#args), "onDenied")
+      : this.#refusal();
     const headers = new Headers(response.headers);
-    for (const [name, value] of Object.entries(denied.headers)) headers.set(name, value);
+    setDenialHeaders(headers, denied.headers);
     const status = response.status === 200 ? 429 : response.status; // 200 is only the default
     return new Response(response.body, { status, headers });
+  }
+
+  /** Hono's context adds the headers that earlier middleware has set. */
+  #refusal() {
+    const init = { headers: { "content-type": TEXT }, status: 429 };
+    return this.#args[0].newResponse?.(REFUSAL, init) ?? new Response(REFUSAL, init);
   }
 
   abandon() {

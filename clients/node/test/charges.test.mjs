@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
+import { createRequire } from "node:module";
 import { test } from "node:test";
-import { Denied, retryAfter, Shoal } from "shoal-ratelimit";
+import { Denied, retryAfter, Shoal, ShoalError, Unreachable } from "shoal-ratelimit";
 import { newKey, realSidecar, used, WAYS } from "./fixtures.mjs";
 
 for (const way of WAYS) {
@@ -23,6 +24,31 @@ test("a list is settled twice", async () => {
   assert.deepEqual(await usage(), [2, 40]);
   await decision.settle(0);
   assert.deepEqual(await usage(), [0, 0]);
+});
+
+test("a quota is imported once, and read", async () => {
+  const [subject, asOf] = [{ rule: "quota", key: newKey() }, new Date()];
+  for (let i = 0; i < 2; i++) await shoal.importQuota({ ...subject, used: 700, asOf });
+  const { capacity, used, end } = await shoal.quota(subject);
+  assert.deepEqual([capacity, used, end > asOf, end.getUTCDate()], [1000, 700, true, 1]);
+  const importAt = (asOf) => shoal.importQuota({ ...subject, used: 1, asOf });
+  await assert.rejects(importAt(end), { httpStatus: 409 });
+  for (const wrong of [undefined, Date.now(), new Date("soon")]) {
+    await assert.rejects(importAt(wrong), /give the Date/);
+  }
+  await assert.rejects(shoal.quota({ ...subject, rule: "api" }), { httpStatus: 422 });
+});
+
+test("the errors of another bundle's copy are recognized", () => {
+  const require = createRequire(import.meta.url);
+  delete require.cache[require.resolve("../src/errors.js")];
+  const copy = require("../src/errors.js");
+  class Own extends Denied {}
+  const kindsOf = (error) =>
+    [Denied, ShoalError, Unreachable, Own].filter((kind) => error instanceof kind);
+  assert.deepEqual(kindsOf(new copy.Denied(1)), [Denied]);
+  assert.deepEqual(kindsOf(new copy.Unreachable("")), [ShoalError, Unreachable]);
+  assert.deepEqual([new Own(1), null].map(kindsOf), [[Denied, Own], []]);
 });
 
 test("a number as the key counts as its text, and a fraction of a cost is rounded up", async () => {

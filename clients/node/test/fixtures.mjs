@@ -107,7 +107,7 @@ export const inTurn =
     replies.length > 1 ? replies.shift() : replies[0];
 
 /**
- * Starts a sidecar whose replies, [status, answer], come from script(call). A call has its fields, its
+ * Starts a sidecar whose replies, [status, answer, headers], come from script(call). A call has its fields, its
  * path, and its stream if it came on one. upgrade(socket) returns whether to accept the upgrade;
  * otherwise it gets no answer.
  */
@@ -118,8 +118,10 @@ export async function scriptedSidecar(t, script, { upgrade = () => true, timeout
     return script(call);
   };
   const server = createServer(async (request, response) => {
-    const [status, answer] = await reply({ path: request.url, ...(await json(request)) });
-    response.writeHead(status).end(typeof answer === "string" ? answer : JSON.stringify(answer));
+    const [status, answer, headers] = await reply({ path: request.url, ...(await json(request)) });
+    response
+      .writeHead(status, headers)
+      .end(typeof answer === "string" ? answer : JSON.stringify(answer));
   });
   server.on("upgrade", (_, socket) => {
     streams.push(socket.on("error", () => {}));
@@ -130,8 +132,12 @@ export async function scriptedSidecar(t, script, { upgrade = () => true, timeout
     const lines = createInterface(socket).on("error", () => {});
     lines.on("line", async (line) => {
       const [call, [, path, body]] = [next++, line.match(/^(\S+) (.*)$/)];
-      const [status, answer] = await reply({ path, ...JSON.parse(body), stream: socket });
-      socket.write(`${JSON.stringify({ call, status, headers: {}, answer })}\n`);
+      const [status, answer, headers = {}] = await reply({
+        path,
+        ...JSON.parse(body),
+        stream: socket,
+      });
+      socket.write(`${JSON.stringify({ call, status, headers, answer })}\n`);
     });
   });
   const url = await listen(t, server);

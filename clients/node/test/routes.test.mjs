@@ -10,9 +10,12 @@ import { test } from "node:test";
 import { Denied, Shoal } from "shoal-ratelimit";
 import {
   allowed,
+  denied,
   gate,
+  inTurn,
   listen,
   newKey,
+  refuseStreams,
   scriptedSidecar,
   stoppedServer,
   unavailable,
@@ -99,6 +102,31 @@ for (const [style, { answer, serve }] of Object.entries(STYLES)) {
     assert.deepEqual(await Promise.all(usage), [0, 9, 1]);
   });
 
+  test(`${style}: two checks send the X-RateLimit headers of one`, async (t) => {
+    const names = ["limit", "remaining", "reset"].map((name) => `x-ratelimit-${name}`);
+    const reply = (answer, values) => [
+      ...answer,
+      Object.fromEntries(values.map((value, i) => [names[i], `${value}`])),
+    ];
+    for (const [first, answer, second, want] of [
+      [[10, 9, 60], allowed, [100, 10, 5], "10,9,60"],
+      [[100, 10, 5], allowed, [10, 9, 60], "10,9,60"],
+      [[5, 1, 9], allowed, [7, 1, 60], "7,1,60"],
+      [[7, 1, 60], allowed, [5, 1, 9], "7,1,60"],
+      [[7, 1, 60], allowed, [], "7,1,60"],
+      [[7, 0, 60], denied(1), [2, 1], "2,1,"],
+      [[7, 1, 60], denied(1), [], ",,"],
+    ]) {
+      for (const way of [{}, refuseStreams]) {
+        const script = inTurn(reply(allowed, first), reply(answer, second));
+        const client = (await scriptedSidecar(t, script, way)).shoal;
+        const request = await serve(t, client.limit(by("a", "k"), client.limit(by("b", "k"), ok)));
+        const { headers } = await request();
+        assert.equal(names.map((name) => headers.get(name)).join(), want);
+      }
+    }
+  });
+
   test(`${style}: failOpen serves while no sidecar is there, and in no overload`, async (t) => {
     warningsOf(t);
     const replying = async (reply) => (await scriptedSidecar(t, () => reply)).url;
@@ -139,6 +167,7 @@ for (const [style, { answer, serve }] of Object.entries(STYLES)) {
       ["::ffff:127.0.0.1", "203.0.113.7", 1],
       ["172.31.0.1", "203.0.113.7", 1],
       ["fd00::1", "203.0.113.7", 1],
+      ["2001:db8::1", "203.0.113.7", 0],
       ["127.0.0.1", "", 0],
       ["10.0.0.7", "203.0.113.7, 10.0.0.7", 0],
       ["172.32.0.1", "203.0.113.7", 0], // a forged header

@@ -26,7 +26,8 @@ test("the fake's answers have the fields of real ones", async () => {
   const answersOf = async (shoal) => {
     const subject = { rule: "api", key: newKey() };
     const usage = await shoal.call("/usage", subject);
-    return [(await shoal.take(subject)).answer, usage, usage.limits[0]];
+    const quota = await shoal.call("/quota", { ...subject, rule: "quota" });
+    return [(await shoal.take(subject)).answer, usage, usage.limits[0], quota];
   };
   const fakes = await answersOf(new FakeShoal());
   for (const [i, real] of (await answersOf(new Shoal())).entries()) {

@@ -6,6 +6,7 @@ import "time"
 
 // A minute is many times the ttl of a slot, and longer than the timeouts of most servers.
 func init() {
+	stormHandlers = 1000
 	for _, path := range []string{"/work", "/stream"} {
 		routeRows = append(routeRows,
 			routeRow{name: "a minute in " + path[1:], run: func(r *routeTrial) {

@@ -6,9 +6,11 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,6 +52,8 @@ type routeApp struct {
 	prefix        string // the root path, if the server expects it in requests
 	hasWebSockets bool
 	dropsWaiters  bool // it notices a client that hangs up while it waits for a slot
+
+	ownRows []routeRow // for routes that only this application has
 }
 
 type routeRow struct {
@@ -220,7 +224,7 @@ func testRoutes(t *testing.T, applications []routeApp) {
 			address := app.start(t, append(s.env(), "WORK_URL="+server.URL))
 			var rows sync.WaitGroup
 			defer rows.Wait()
-			for j, row := range routeRows {
+			for j, row := range slices.Concat(routeRows, app.ownRows) {
 				if row.needs != nil && !row.needs(app) {
 					continue
 				}
@@ -238,6 +242,7 @@ type routeWork struct {
 	ended   chan struct{} // once it is closed, work takes no time
 	begun   atomic.Int64
 	excess  atomic.Int64 // the handlers that began beside two others
+	isBrief atomic.Bool  // work ends by itself, and is never cancelled
 }
 
 func newRouteWork() *routeWork {
@@ -245,6 +250,10 @@ func newRouteWork() *routeWork {
 }
 
 func (w *routeWork) run(r *http.Request) {
+	if w.isBrief.Load() {
+		w.runBriefly()
+		return
+	}
 	select {
 	case w.running <- struct{}{}:
 		defer func() { <-w.running }()
@@ -258,6 +267,17 @@ func (w *routeWork) run(r *http.Request) {
 	select {
 	case <-w.ended:
 	case <-r.Context().Done():
+	}
+}
+
+func (w *routeWork) runBriefly() {
+	select {
+	case w.running <- struct{}{}:
+		w.begun.Add(1)
+		time.Sleep(rand.N(stormStep))
+		<-w.running
+	default:
+		w.excess.Add(1)
 	}
 }
 
@@ -319,6 +339,35 @@ func (r *routeTrial) hangUpAgainAndAgain(path string) {
 	for range 4 {
 		r.begin("GET", path).hangUp()
 		r.letItNotice()
+	}
+}
+
+// stormStep is the longest time for which a storm's handlers work, and its clients stay. It exceeds the
+// interval at which the client for Node.js polls for the end of work.
+const stormStep = 80 * time.Millisecond
+
+// stormHandlers is the length of a storm. routes_nightly_test.go raises it.
+var stormHandlers int64 = 30
+
+// storm sends requests from several clients, which hang up at random times, until enough handlers have run.
+func (r *routeTrial) storm(paths ...string) {
+	r.work.isBrief.Store(true)
+	for goal := int64(1); goal <= stormHandlers; goal++ {
+		program.AwaitTrue(r, "a handler", func() bool {
+			if r.work.begun.Load() >= goal {
+				return true
+			}
+			var clients sync.WaitGroup
+			for range 4 {
+				request := r.send("GET", paths[rand.N(len(paths))])
+				clients.Go(func() {
+					time.Sleep(rand.N(stormStep) >> rand.N(6)) // the early steps are short
+					request.hangUp()
+				})
+			}
+			clients.Wait()
+			return false
+		})
 	}
 }
 

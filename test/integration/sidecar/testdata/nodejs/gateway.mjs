@@ -43,7 +43,7 @@ await until(async () => (await used("chats", "ann")) === 0);
 assert.equal(await used("tokens", "ann"), 1234 + 120);
 
 assert.equal((await ask("bob", "fail")).status, 500);
-assert.equal(await used("tokens", "bob"), 1);
+assert.equal(await used("tokens", "bob"), 0);
 await shoal.take({ rule: "tokens", key: "bob", cost: 99_900 });
 assert.equal((await ask("bob", prompt)).status, 429);
 await until(async () => (await used("chats", "bob")) === 0);

@@ -24,12 +24,13 @@ function assertDenied(response) {
   assert.ok(response.headers.get("retry-after") >= 1 && response.headers.has("ratelimit"));
 }
 
-await shoal.call("/reset", { rule: "api", ...client });
+for (const rule of ["api", "downloads"]) await shoal.call("/reset", { rule, ...client });
 const hangUp = new AbortController();
 const [whole, cut] = [await get("/export"), await get("/export", hangUp.signal)];
 assert.deepEqual([whole.status, cut.status], [200, 200]);
-assert.match(whole.headers.get("ratelimit"), /r=99/);
+assert.match(whole.headers.get("ratelimit"), /r=499/);
 assertDenied(await get("/export"));
+assert.equal(await used("downloads"), 2, "a request without a slot pays no quota");
 hangUp.abort();
 await assert.rejects(cut.text());
 const rows = setInterval(() => streams[1].write("a row"), 10); // a reader notices only at its next one
@@ -54,7 +55,7 @@ if (typeof app !== "undefined" && app.inject) {
   await awaitSlots(0);
 }
 
-await shoal.take({ rule: "api", ...client, cost: 100 - (await used("api")) });
+await shoal.take({ rule: "downloads", ...client, cost: 500 - (await used("downloads")) });
 assertDenied(await get("/export"));
 assert.equal((await get("/health")).status, 200);
 await awaitSlots(0);

@@ -1,7 +1,8 @@
 // What the applications of the table in routes_test.go share. Its first comment lists their routes.
 import { Denied, Shoal } from "shoal-ratelimit";
 
-export const shoal = new Shoal();
+globalThis.shoal ??= new Shoal(); // Next.js has a copy of this file in each bundle
+export const { shoal } = globalThis;
 export const port = Number(process.env.PORT);
 /** Puts the framework's own middleware on either side of the limits. */
 export const isBetween = Boolean(process.env.BETWEEN);

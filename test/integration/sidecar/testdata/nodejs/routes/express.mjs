@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import compression from "compression";
@@ -10,6 +11,19 @@ const ok = (_request, response) => response.send("OK");
 const after = (step) => (request, response, next) =>
   step(request).then(() => ok(request, response), next);
 const stream = (request, response) => pipeline(Readable.from(routes.lines(request)), response);
+async function writeWithPauses(request, response) {
+  request.headers["accept-encoding"] = "gzip";
+  const write = () => response.write("a".repeat(100_000)) || once(response, "drain");
+  response.type("text");
+  await write();
+  await routes.work(request);
+  for (let i = 0; i < 3; i++) await write();
+  response.end();
+}
+function flush(_request, response, next) {
+  response.flushHeaders();
+  next();
+}
 const onDenied = (denied, _request, response) => response.send(routes.refusal(denied));
 
 // Between middleware, the handlers have no promise that a limit could see.
@@ -35,4 +49,10 @@ app.get("/stream", hold(by("two"), stream));
 app.get("/fail", hold(by("two"), routes.fail));
 app.get("/uncaught", after(routes.take));
 app.get("/caught", after(routes.takeOrFail));
+app.get(
+  "/flushed",
+  flush,
+  limit(by("three"), (_request, response) => response.end("OK")),
+);
+app.get("/drain", compression(), hold(by("two"), writeWithPauses));
 (isBetween ? express().use("/shop", app) : app).listen(routes.port, "127.0.0.1");

@@ -2,6 +2,7 @@ import { serve, upgradeWebSocket } from "@hono/node-server";
 import { Hono } from "hono";
 import { compress } from "hono/compress";
 import { cors } from "hono/cors";
+import { requestId } from "hono/request-id";
 import { secureHeaders } from "hono/secure-headers";
 import { stream as streamFromCallback } from "hono/streaming";
 import { WebSocketServer } from "ws";
@@ -33,6 +34,7 @@ const hold = (slotOf, handler) =>
     : [shoal.hold(slotOf, handler)];
 
 const app = new Hono().basePath(isBetween ? "/shop" : "/");
+app.use(requestId());
 if (isBetween) {
   app.onError((_error, c) => c.text("our own page", 500));
   app.use(
