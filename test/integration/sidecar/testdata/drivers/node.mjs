@@ -50,6 +50,10 @@ function begin(client, order, signal) {
       return client.withSlot(args, () => work(order, signal));
     case "block":
       return client.block(args);
+    case "quota":
+      return client.quota(args);
+    case "importQuota":
+      return client.importQuota({ ...args, asOf: new Date(args.asOf) });
     case "call":
       return client.call(args.path, args.body);
     case "settle":

@@ -123,7 +123,8 @@ test("GraphQL charges each operation, and none of the fields within it", async (
   });
   const { data, errors } = await response.json();
   assert.equal(Object.values(data).filter((user) => user?.name === "OK").length, 3);
-  assert.equal(errors.map((error) => error.extensions.code).join(), "TOO_MANY_REQUESTS");
+  assert.equal(errors.map((error) => error.extensions.status).join(), "429");
+  assert.ok(errors[0].extensions.retryAfter > 0);
   assert.equal(await used("ten", key), 4);
 });
 
