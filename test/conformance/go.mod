@@ -10,7 +10,9 @@ require (
 	github.com/shoal-dev/shoal/contrib/envoyrls v0.0.0
 	github.com/shoal-dev/shoal/contrib/fibermw v0.0.0
 	github.com/shoal-dev/shoal/contrib/ginmw v0.0.0
+	github.com/shoal-dev/shoal/contrib/otel v0.0.0
 	github.com/shoal-dev/shoal/contrib/rules v0.0.0
+	go.opentelemetry.io/otel/sdk v1.45.0
 	google.golang.org/grpc v1.85.1
 	google.golang.org/protobuf v1.36.12
 )
@@ -29,6 +31,8 @@ require (
 	github.com/felixge/httpsnoop v1.1.0 // indirect
 	github.com/gabriel-vasile/mimetype v1.4.12 // indirect
 	github.com/gin-contrib/sse v1.1.0 // indirect
+	github.com/go-logr/logr v1.4.4 // indirect
+	github.com/go-logr/stdr v1.2.2 // indirect
 	github.com/go-playground/locales v0.14.1 // indirect
 	github.com/go-playground/universal-translator v0.18.1 // indirect
 	github.com/go-playground/validator/v10 v10.30.1 // indirect
@@ -68,6 +72,10 @@ require (
 	github.com/valyala/bytebufferpool v1.0.0 // indirect
 	github.com/valyala/fasthttp v1.78.0 // indirect
 	go.mongodb.org/mongo-driver/v2 v2.5.0 // indirect
+	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
+	go.opentelemetry.io/otel v1.45.0 // indirect
+	go.opentelemetry.io/otel/metric v1.45.0 // indirect
+	go.opentelemetry.io/otel/trace v1.45.0 // indirect
 	go.yaml.in/yaml/v4 v4.0.0 // indirect
 	golang.org/x/arch v0.22.0 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
@@ -82,5 +90,6 @@ replace (
 	github.com/shoal-dev/shoal/contrib/envoyrls => ../../contrib/envoyrls
 	github.com/shoal-dev/shoal/contrib/fibermw => ../../contrib/fibermw
 	github.com/shoal-dev/shoal/contrib/ginmw => ../../contrib/ginmw
+	github.com/shoal-dev/shoal/contrib/otel => ../../contrib/otel
 	github.com/shoal-dev/shoal/contrib/rules => ../../contrib/rules
 )

@@ -2,7 +2,9 @@ package conformance
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -120,4 +123,41 @@ func TestObedientClientGetsItsLimit(t *testing.T) {
 			}}.runAgainst(t, frontend)
 		})
 	}
+}
+
+// At low priority, r counts down to 0 in a replica's local share too, which holds only a part of the reserve.
+func TestHeadersCountDownALocalShare(t *testing.T) {
+	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+		rule, others := bucket.MustRule("api", "90/day; low priority 40%"), slices.Clone(c.Replicas[1:])
+		handler := httpmw.New(c.Replicas[0].Node, httpmw.Header("X-User")).With(rule).Wrap(ann.handler(func() {}))
+		key := ""
+		for i := 0; key == "" || c.Replicas[0].Locate(rule, key).Standby == c.Replicas[0].Name(); i++ {
+			key = others[0].KeyOf(rule, i)
+		}
+		c.Crash(others[0])
+		c.Crash(others[1])
+		for want := 17; want >= -1; want-- {
+			a, err := answerOf(record(handler, by(user, key).http("/")))
+			if err != nil || a.isDenied != (want < 0) || !strings.Contains(a.limits, fmt.Sprintf(";r=%d;", max(0, want))) {
+				c.Fatalf("got %+v, %v; want r=%d", a, err, want)
+			}
+		}
+	})
+}
+
+// A login of low priority that queues behind running ones isn't denied again at each look at the reserve.
+func TestQueuedLoginIsDeniedOnce(t *testing.T) {
+	sim.Run(t, func(c *sim.Cluster) {
+		s := trial{world: world{node: c.StartAlone().Node}}
+		limits := httpmw.New(s.node, httpmw.Header("X-User")).Rule("login", "5/hour; low priority 20%", httpmw.OnlyStatus(http.StatusUnauthorized))
+		login := limits.Wrap(ann.handler(func() { time.Sleep(10 * time.Second) }))
+		var running sync.WaitGroup
+		for range 5 {
+			running.Go(func() { record(login, ann.http("/")) })
+		}
+		running.Wait()
+		if got := s.decisionCounts()[[2]string{"login", "denied"}]; got != 1 {
+			c.Errorf("%d denials, want 1", got)
+		}
+	})
 }

@@ -107,7 +107,7 @@ func memberMetrics() []Metric {
 		counter("shoal.snapshots.errors", "{error}", "Failed calls to the snapshot storage.", func(m *Sample) int64 { return m.Snapshots.Errors }),
 		counter("shoal.snapshots.unusable", "{snapshot}", "Snapshots that could not be restored.", func(m *Sample) int64 { return m.Snapshots.Unusable }),
 		counter("shoal.panics", "{panic}", "Panics in the limiter.", func(m *Sample) int64 { return m.Panics }),
-		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS expires, or 0 if there is none.", func(m *Sample) float64 {
+		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS or the sidecar's -tls-cert expires, or 0 if there is none.", func(m *Sample) float64 {
 			return max(0, float64(m.CertificateExpires.Unix())) // the zero time is before 1970
 		}),
 	}
