@@ -95,7 +95,7 @@ func (s *trial) drawRoute() {
 			l.reserved = draw[int64](s, 0, 0, 40, 75)
 			l.rule = l.rule.LowPriority(int(l.reserved))
 			if s.frontend != "Envoy" {
-				l.cost = min(draw[int64](s, 1, 1, 1, 2), l.rule.Limits()[0].Count)
+				l.cost = min(draw[int64](s, 1, 1, 1, 2), l.rule.Capacity())
 			}
 			l.charging = draw(s, 1, 1, 2, 3)
 			if len(l.rule.Penalties()) > 0 { // such a rule must not refund
