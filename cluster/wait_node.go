@@ -21,7 +21,7 @@ func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request)
 	if r.rule.Mode() != bucket.Enforce { // nobody waits
 		r.Caller, r.MaxWait = store.Impatient, 0
 	}
-	a, err := n.route(ctx, &r, routing.Single)
+	a, err := n.route(ctx, &r)
 	if err != nil {
 		return answer, err
 	}
@@ -64,7 +64,7 @@ func (n waitingNode) TakeBeside(ctx context.Context, c bucket.Charge, number uin
 	digest := n.digest(c.Rule, c.Key)
 	digest.Lo ^= number
 	r := routing.Pending{Request: store.Request{Op: store.Take, Rule: opaque.Rule(rule).Compiled, Digest: digest, Tokens: tokens}, AskedAt: n.now()}
-	a, err := n.router.Decide(ctx, &r, rule, routing.Single)
+	a, err := n.router.Decide(ctx, &r, rule)
 	return newDecision(rule, a.Verdict), err
 }
 

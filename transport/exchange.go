@@ -42,6 +42,7 @@ type Exchange struct {
 
 	pending bool               // a Peer owns the Exchange, and will send the answer to done
 	done    chan encodedAnswer // buffered, so a peer never blocks
+	wake    chan<- struct{}    // if not nil, gets a signal after done; see Batch
 	err     error              // why the exchange failed, or nil
 }
 
@@ -74,6 +75,16 @@ func (ex *Exchange) IsWaiting() bool { return ex != nil && ex.pending }
 // IsDecided reports whether the exchange has ended with a Verdict. ex may be nil.
 func (ex *Exchange) IsDecided() bool {
 	return ex != nil && !ex.pending && ex.err == nil && !ex.NotOwner
+}
+
+// end gives the exchange back to its caller, with the answer. It never blocks.
+func (ex *Exchange) end(e encodedAnswer) {
+	wake := ex.wake // the caller may reuse ex as soon as it has the answer
+	ex.done <- e
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
 }
 
 func (ex *Exchange) receive(e encodedAnswer) {

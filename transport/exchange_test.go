@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,6 +61,51 @@ func TestFirstDecision(t *testing.T) {
 					if ex := s.calls.Get(); ex.pending || len(ex.done) > 0 {
 						t.Errorf("the pool has an Exchange that waits: %+v", ex)
 					}
+				}
+			})
+		})
+	}
+}
+
+// A Batch asks two peers, and waits for at most 40 ms.
+func TestBatch(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		first, second time.Duration // until the answer
+		notOwner      bool          // the second answer
+		expiry        time.Duration // of the second request
+		callerWaits   time.Duration
+		took          time.Duration
+	}{
+		{"both decide", 20 * ms, 10 * ms, false, time.Second, time.Second, 20 * ms},
+		{"one is late", 10 * ms, 50 * ms, false, time.Second, time.Second, 40 * ms},
+		{"one redirects", 30 * ms, 10 * ms, true, time.Second, time.Second, 10 * ms},
+		{"one expires", 30 * ms, 50 * ms, false, 15 * ms, time.Second, 15 * ms},
+		{"the caller gives up", 20 * ms, 10 * ms, false, time.Second, 5 * ms, 5 * ms},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &simulation{T: t, start: time.Now(), rule: testRule(t, 1)}
+				toFirst, toSecond := s.slowPeer(tt.first, Answer{}), s.slowPeer(tt.second, Answer{NotOwner: tt.notOwner})
+				var batches Batches
+				for range 2 { // a Batch from the pool knows nothing of its last use
+					ctx, cancel := context.WithTimeout(t.Context(), tt.callerWaits)
+					defer cancel()
+					b, first, second := batches.Get(), s.calls.Get(), s.calls.Get()
+					first.Request, second.Request = s.request(1), s.request(2)
+					if err := errors.Join(b.Add(toFirst, first, s.now().Add(time.Second)), b.Add(toSecond, second, s.now().Add(tt.expiry))); err != nil {
+						t.Fatal(err)
+					}
+					b.Send()
+					s.took(tt.took-ms, tt.took, func() { b.Await(ctx, 40*ms) })
+					batches.Put(b)
+					if first.IsWaiting() {
+						Await(t.Context(), nil, first, nil)
+					}
+					if !first.IsDecided() {
+						t.Errorf("the first exchange = %+v, want a verdict", first)
+					}
+					time.Sleep(50 * ms)
 				}
 			})
 		})

@@ -35,7 +35,7 @@ func (w *waiters) answer(number uint64, e encodedAnswer, now clock.Instant) {
 	}
 	delete(w.byNumber, number)
 	one.exchange.AnsweredAt = now
-	one.exchange.done <- e
+	one.exchange.end(e)
 }
 
 // failExpired removes the waiters that expire at or before now, and answers each with status. It
@@ -45,7 +45,7 @@ func (w *waiters) failExpired(now clock.Instant, status uint8) (next clock.Insta
 	for number, one := range w.byNumber {
 		if one.expire <= now {
 			delete(w.byNumber, number)
-			one.exchange.done <- encodedAnswer{status}
+			one.exchange.end(encodedAnswer{status})
 			continue
 		}
 		next = min(next, one.expire)

@@ -42,18 +42,48 @@ func TestRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		s.Start(1, asksOnly)
 		s.Settle()
-		rules := []*bucket.Rule{
-			bucket.MustRule("quota", "100/year"), bucket.MustRule("pace", "50/hour"), bucket.MustRule("tokens", "9/day"), bucket.MustRule("route", "9/day"),
+		var rules []*bucket.Rule
+		for _, name := range keysOf(10) {
+			rules = append(rules, bucket.MustRule(name, "9/day"))
 		}
 		for i, key := range keysOf(60) {
 			var requests []loadRequest
-			for _, rule := range rules[:2+i%3] {
+			for _, rule := range rules[:2+i%9] {
 				requests = append(requests, loadRequest{rule, key})
 			}
 			time.Sleep(10 * time.Millisecond)
 			began := time.Now()
 			if ok := takeAll(s.Context(), s.Replicas[2], requests...); !ok || time.Since(began) > sim.RoundTrip {
 				s.Fatalf("%d rules: allowed is %v after %v", len(requests), ok, time.Since(began))
+			}
+		}
+	})
+}
+
+// Two owners freeze just as a request arrives. Its hedged requests overlap, and the owners' late answers
+// charge nothing twice.
+func TestRulesForOneKeyHedgeTogether(t *testing.T) {
+	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+		var requests []loadRequest
+		for _, name := range keysOf(12) {
+			requests = append(requests, loadRequest{bucket.MustRule(name, "9/day fixed"), "acme"})
+		}
+		frozen := s.Replicas[2:]
+		for _, r := range frozen {
+			r.Pause()
+		}
+		began := time.Now()
+		if ok := takeAll(s.Context(), s.Replicas[0], requests...); !ok || time.Since(began) > sim.RequestTimeout {
+			s.Errorf("allowed is %v after %v, want true within %v", ok, time.Since(began), sim.RequestTimeout)
+		}
+		for _, r := range frozen {
+			r.Resume()
+		}
+		s.Settle()
+		time.Sleep(time.Second)
+		for _, req := range requests {
+			if tokens := charged(s, req); tokens != 1 {
+				s.Errorf("rule %s is charged %d tokens, want 1", req.rule.Name(), tokens)
 			}
 		}
 	})
