@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -122,6 +123,8 @@ func tierConfig(address string, sidecars []sidecar) (string, error) {
 	}
 	_, config, _ := strings.Cut(string(page), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
+	// The sidecars of all deployments run without TLS.
+	config = regexp.MustCompile(`(default-server ssl| ssl crt) .*`).ReplaceAllString(config, "")
 	replacements := []string{"bind :7480", "bind " + address}
 	for i, s := range sidecars {
 		_, port, _ := net.SplitHostPort(s.operations)
