@@ -2,8 +2,10 @@ package cluster_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,7 +33,7 @@ func productionStack(node bucket.Limiter, runs *stackRuns) http.Handler {
 	}
 
 	limits := httpmw.New(node, httpmw.ContextValue(customerKey{}))
-	perAddress := limits.Rule("address", "1000/minute", httpmw.TrustHops(1))
+	perAddress := limits.Rule("address", "1000/minute; slack 100", httpmw.TrustHops(1))
 	plan := limits.Rule("plan", "10/second; quota = 10000/month calendar", httpmw.RefundDenied())
 
 	mux := http.NewServeMux()
@@ -43,53 +45,94 @@ func productionStack(node bucket.Limiter, runs *stackRuns) http.Handler {
 	return handler
 }
 
-// One customer floods three replicas for 12 s, while another one searches twice a second.
-func TestProductionStackUnderAFlood(t *testing.T) {
+// An ordinary request waits only for the owner of its plan, and an export for one more.
+func TestProductionStackRoundTrips(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		s.Net.SetLatency(time.Millisecond)
-		var runs stackRuns
-		var handlers []http.Handler
-		for _, r := range s.Replicas {
-			handlers = append(handlers, productionStack(r.Node, &runs))
-		}
-		send := func(i int, method, path, customer, address string) int {
-			w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, nil)
-			r.Header.Set("X-Customer", customer)
-			r.Header.Set("X-Forwarded-For", address)
-			handlers[i%len(handlers)].ServeHTTP(w, r)
-			return w.Code
-		}
-
-		const rounds = 25
-		var requests sync.WaitGroup
-		for round := range rounds {
-			method, path := "POST", "/export"
-			if round%2 == 1 {
-				method, path = "GET", "/search"
-			}
-			for i := range 200 {
-				requests.Go(func() { send(i, method, path, "flooder", "203.0.113.7") })
-			}
-			requests.Go(func() {
-				if got := send(round, "GET", "/search", "other", "198.51.100.1"); got != http.StatusOK {
-					s.Errorf("round %d: the other customer got %d, want 200", round, got)
+		stack := newStack(s)
+		for i, customer := range keysOf(30) {
+			for route, most := range map[string]time.Duration{"GET /search": sim.RoundTrip, "POST /export": 2 * sim.RoundTrip} {
+				time.Sleep(10 * time.Millisecond)
+				began := time.Now()
+				if got := stack.send(i, route, customer, i); got != http.StatusOK || time.Since(began) > most {
+					s.Fatalf("%s = %d after %v, want 200 within %v", route, got, time.Since(began), most)
 				}
-			})
-			time.Sleep(500 * time.Millisecond)
-		}
-		requests.Wait()
-
-		// The burst is 1,000, and 12 s refill 200 tokens. The last of them may come just too late.
-		if got := runs.authentications.Load() - rounds; got < 1199 || got > 1200 {
-			s.Errorf("the flood ran the authentication %d times, want 1,199 or 1,200", got)
-		}
-		if got := runs.exports.Load(); got != 5 {
-			s.Errorf("%d exports ran, want 5", got)
-		}
-		served := runs.searches.Load() - rounds + runs.exports.Load()
-		quota := bucket.MustRule("plan", "quota = 10000/month calendar")
-		if used := 10000 - s.Replicas[0].Left(quota, "flooder"); used != served {
-			s.Errorf("the flood used %d of its quota, want the %d served requests", used, served)
+			}
 		}
 	})
+}
+
+// Three replicas get a flood of 5,000 requests in 12 s, while another customer searches twice a second.
+func TestProductionStackUnderAFlood(t *testing.T) {
+	const rounds, perRound = 25, 200
+	// An address has a burst of 1,000, and 12 s refill 200 tokens. Its slack can add 100, or hold them back.
+	for name, tt := range map[string]struct {
+		customers, addresses int
+		leastRuns, mostRuns  int64 // of the authentication
+	}{
+		"one address":        {1, 1, 1100, 1300},
+		"invented customers": {rounds * perRound, 1, 1100, 1300},
+		"invented addresses": {1, rounds * perRound, 5000, 5000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				s.Net.SetLatency(time.Millisecond)
+				stack := newStack(s)
+				var requests sync.WaitGroup
+				for round := range rounds {
+					route := []string{"POST /export", "GET /search"}[round%2]
+					for i := round * perRound; i < (round+1)*perRound; i++ {
+						requests.Go(func() { stack.send(i, route, fmt.Sprint("flooder ", i%tt.customers), 1+i%tt.addresses) })
+					}
+					requests.Go(func() {
+						if got := stack.send(round, "GET /search", "other", 0); got != http.StatusOK {
+							s.Errorf("round %d: the other customer got %d, want 200", round, got)
+						}
+					})
+					time.Sleep(500 * time.Millisecond)
+				}
+				requests.Wait()
+
+				runs := stack.authentications.Load() - rounds
+				t.Logf("the flood ran the authentication %d times", runs)
+				if runs < tt.leastRuns || runs > tt.mostRuns {
+					s.Errorf("the flood ran the authentication %d times, want %d to %d", runs, tt.leastRuns, tt.mostRuns)
+				}
+				if tt.customers > 1 {
+					return
+				}
+				if got := stack.exports.Load(); got != 5 {
+					s.Errorf("%d exports ran, want 5", got)
+				}
+				served := stack.searches.Load() - rounds + stack.exports.Load()
+				quota := bucket.MustRule("plan", "quota = 10000/month calendar")
+				if used := 10000 - s.Replicas[0].Left(quota, "flooder 0"); used != served {
+					s.Errorf("the flood used %d of its quota, want the %d served requests", used, served)
+				}
+			})
+		})
+	}
+}
+
+// stack is the production stack on all replicas of a cluster.
+type stack struct {
+	stackRuns
+	handlers []http.Handler
+}
+
+func newStack(s *sim.Cluster) *stack {
+	all := new(stack)
+	for _, r := range s.Replicas {
+		all.handlers = append(all.handlers, productionStack(r.Node, &all.stackRuns))
+	}
+	return all
+}
+
+// send sends a request from the address with a number, and returns the status.
+func (s *stack) send(replica int, route, customer string, address int) int {
+	method, path, _ := strings.Cut(route, " ")
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, nil)
+	r.Header.Set("X-Customer", customer)
+	r.Header.Set("X-Forwarded-For", fmt.Sprintf("198.18.%d.%d", address/256, address%256))
+	s.handlers[replica%len(s.handlers)].ServeHTTP(w, r)
+	return w.Code
 }

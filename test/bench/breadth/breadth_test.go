@@ -47,8 +47,9 @@ func allRows() []row {
 func (r row) isInShortTable() bool {
 	return slices.Contains([]string{
 		"Node: one rule", "Node: Usage",
-		"httpmw: one rule", "httpmw: one rule, inside a logger", "httpmw: 10 rules", "httpmw: 3 keys", "httpmw: 2 keys, one with slack",
-		"httpmw: OnlyStatus", "httpmw: the production stack", "ginmw: one rule", "fibermw: one rule",
+		"httpmw: one rule", "httpmw: one rule, inside a logger", "httpmw: 10 rules", "httpmw: 3 keys", "httpmw: 3 keys, two with slack",
+		"httpmw: OnlyStatus", "httpmw: the production stack", "httpmw: the production stack, costly route",
+		"ginmw: one rule", "fibermw: one rule",
 		"grpcmw: one rule", "grpcmw: 10 rules, beside one", "outgoing: one rule",
 		"/auth: one rule", "/take: one rule", "Envoy: 3 keys",
 	}, r.name)

@@ -46,7 +46,7 @@ func httpSetups() (setups []httpSetup) {
 }
 
 func slackUnderPenalty() shape {
-	return shape{"slack under a SharedPenalty", []limit{{hourly(0, byAddress).text + "; slack 1000", byAddress}}}
+	return shape{"slack under a SharedPenalty", []limit{hourly(0, byAddress).withSlack()}}
 }
 
 func (s httpSetup) newLimits(n *cluster.Node) *httpmw.Limits {
@@ -83,7 +83,8 @@ func httpRows() []row {
 	return append(rows,
 		row{"httpmw: one rule, inside a logger", openInsideLogger, openHTTPRateInsideLogger, "httprate"},
 		row{"httpmw: denied", openDenied, openDeniedByHTTPRate, "httprate"},
-		row{"httpmw: the production stack", openStack, openStackOfHTTPRate, "httprate"})
+		row{"httpmw: the production stack", openStack("/search"), openStackOfHTTPRate("/search"), "httprate"},
+		row{"httpmw: the production stack, costly route", openStack("/export"), openStackOfHTTPRate("/export"), "httprate"})
 }
 
 func respond() http.Handler {
@@ -200,30 +201,35 @@ func openDeniedByHTTPRate(*testing.T, *cluster.Node) serve {
 type customerKey struct{}
 
 // serveStack serves the production stack of docs/http.md: a limit by address, the authentication, a
-// plan with a quota, and a stricter limit on the route.
-func serveStack(perAddress, plan, export func(http.Handler) http.Handler) serve {
+// plan with a quota, and a stricter limit on one route.
+func serveStack(path string, perAddress, plan, export func(http.Handler) http.Handler) serve {
 	mux := http.NewServeMux()
+	mux.Handle("GET /search", respond())
 	mux.Handle("GET /export", export(respond()))
 	customers := plan(mux)
 	authenticate := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		customers.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), customerKey{}, r.Header.Get(byUser.header()))))
 	})
-	return serveRequests(perAddress(authenticate), http.StatusOK, proxiedRequests("/export"))
+	return serveRequests(perAddress(authenticate), http.StatusOK, proxiedRequests(path))
 }
 
-func openStack(_ *testing.T, n *cluster.Node) serve {
-	limits := httpmw.New(n, httpmw.ContextValue(customerKey{}))
-	return serveStack(
-		limits.Rule("address", "1000000/minute", httpmw.TrustHops(1)).Wrap,
-		limits.Rule("plan", "1000000/second; quota = 1000000/month calendar", httpmw.RefundDenied()).Wrap,
-		limits.Rule("export", "1000000/hour").Wrap)
+func openStack(path string) opener {
+	return func(_ *testing.T, n *cluster.Node) serve {
+		limits := httpmw.New(n, httpmw.ContextValue(customerKey{}))
+		return serveStack(path,
+			limits.Rule("address", "1000000/minute; slack 100", httpmw.TrustHops(1)).Wrap,
+			limits.Rule("plan", "1000000/second; quota = 1000000/month calendar", httpmw.RefundDenied()).Wrap,
+			limits.Rule("export", "1000000/hour").Wrap)
+	}
 }
 
-func openStackOfHTTPRate(*testing.T, *cluster.Node) serve {
-	customer := func(r *http.Request) (string, error) { return r.Context().Value(customerKey{}).(string), nil }
-	rate, quota := httprate.LimitBy(plenty, time.Second, customer), httprate.LimitBy(plenty, 30*24*time.Hour, customer)
-	return serveStack(
-		httprate.LimitBy(plenty, time.Minute, forwardedAddress),
-		func(h http.Handler) http.Handler { return rate(quota(h)) },
-		httprate.LimitBy(plenty, time.Hour, customer))
+func openStackOfHTTPRate(path string) opener {
+	return func(*testing.T, *cluster.Node) serve {
+		customer := func(r *http.Request) (string, error) { return r.Context().Value(customerKey{}).(string), nil }
+		rate, quota := httprate.LimitBy(plenty, time.Second, customer), httprate.LimitBy(plenty, 30*24*time.Hour, customer)
+		return serveStack(path,
+			httprate.LimitBy(plenty, time.Minute, forwardedAddress),
+			func(h http.Handler) http.Handler { return rate(quota(h)) },
+			httprate.LimitBy(plenty, time.Hour, customer))
+	}
 }

@@ -60,6 +60,8 @@ type shape struct {
 // hourly returns a limit that denies nobody. Each n gives another one, as a service would have.
 func hourly(n int, key keyKind) limit { return limit{fmt.Sprint(plenty+n, "/hour"), key} }
 
+func (l limit) withSlack() limit { return limit{l.text + "; slack 1000", l.key} }
+
 func oneRule() shape { return shape{"one rule", []limit{hourly(0, byAddress)}} }
 
 // singleShapes returns each algorithm and each option of a rule.
@@ -96,7 +98,7 @@ func rulesForOneKey(n int) shape {
 func rateShapes() []shape {
 	return append(singleShapes(), rulesForOneKey(3), rulesForOneKey(10),
 		shape{"3 keys", []limit{hourly(0, byAddress), hourly(1, byUser), hourly(2, byTeam)}},
-		shape{"2 keys, one with slack", []limit{hourly(0, byUser), {hourly(1, byTeam).text + "; slack 1000", byTeam}}},
+		shape{"3 keys, two with slack", []limit{hourly(0, byAddress).withSlack(), hourly(1, byUser), hourly(2, byTeam).withSlack()}},
 	)
 }
 
