@@ -180,7 +180,7 @@ func (b *billing) serveDuring(story func()) {
 	calls.Go(func() {
 		random := rand.New(rand.NewPCG(1, 2))
 		for ; !hasEnded.Load(); time.Sleep(billingInterval) {
-			running := slices.DeleteFunc(b.Ready(), func(r *sim.Replica) bool { return b.processOf(r).isFrozen.Load() })
+			running := b.running()
 			if len(running) == 0 {
 				continue
 			}
@@ -203,17 +203,28 @@ func (b *billing) call(r *sim.Replica, a *account, estimate, cost int64, length 
 		return
 	}
 	a.served.Add(estimate)
-	time.Sleep(length)
-	for p.isFrozen.Load() {
-		time.Sleep(billingInterval)
-	}
-	if cost == estimate || p.isDead.Load() {
+	if !b.work(r, length) || cost == estimate {
 		return
 	}
 	if _, err := r.Settle(b.Context(), d.Receipt, cost); err != nil {
 		b.Error(err)
 	}
 	a.served.Add(cost - estimate)
+}
+
+// work sleeps while a replica works on a request, and reports whether its process still runs then.
+func (b *billing) work(r *sim.Replica, length time.Duration) bool {
+	p := b.processOf(r)
+	time.Sleep(length)
+	for p.isFrozen.Load() {
+		time.Sleep(billingInterval)
+	}
+	return !p.isDead.Load()
+}
+
+// running returns the replicas that get requests.
+func (b *billing) running() []*sim.Replica {
+	return slices.DeleteFunc(b.Ready(), func(r *sim.Replica) bool { return b.processOf(r).isFrozen.Load() })
 }
 
 func (b *billing) check(kind string, accounts []*account, budget billingError) {

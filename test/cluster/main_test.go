@@ -16,12 +16,14 @@ func TestMain(m *testing.M) {
 
 // alone runs a test with a standalone replica.
 func alone(t *testing.T, f func(s *sim.Cluster, n *cluster.Node)) {
-	sim.Run(t, func(s *sim.Cluster) {
-		n, err := cluster.Start(s.Context(), cluster.Config{})
-		if err != nil {
-			s.Fatal(err)
-		}
-		defer n.Close()
-		f(s, n)
-	})
+	sim.Run(t, func(s *sim.Cluster) { f(s, startStandalone(s)) })
+}
+
+func startStandalone(s *sim.Cluster) *cluster.Node {
+	n, err := cluster.Start(s.Context(), cluster.Config{})
+	if err != nil {
+		s.Fatal(err)
+	}
+	s.Cleanup(func() { n.Close() })
+	return n
 }

@@ -57,8 +57,10 @@ func (t *trial) chargeOf(c *call) *charge {
 func (t *trial) isInDoubt(c *call) bool {
 	inFlight := span{c.from, c.to + t.maxReportDelay()}
 	switch {
-	case c.Degraded, c.settles != nil && t.isInDoubt(c.settles):
+	case c.settles != nil && t.isInDoubt(c.settles):
 		return true
+	case c.Degraded:
+		return !t.isReportedWhole(c)
 	case c.refused && c.Allowed: // the refund of TakeAll follows
 	case c.isExact() && c.length() <= t.setup.roundTrip():
 		return false // the owner has answered at once
@@ -66,6 +68,17 @@ func (t *trial) isInDoubt(c *call) bool {
 		inFlight = c.span
 	}
 	return t.isTouched(c, inFlight)
+}
+
+// isReportedWhole reports whether a degraded call for a quota lies in the midst of a freeze. The owner then learns
+// of it only from a report, in which nothing refills or expires.
+func (t *trial) isReportedWhole(c *call) bool {
+	exposures := t.touching(c, span{c.from, c.to + t.maxReportDelay()})
+	if len(exposures) != 1 || !isQuota(t.limit()) || !c.passed() {
+		return false
+	}
+	x := exposures[0]
+	return x.is(paused) && !x.splits() && x.lasted.covers(span{c.from - t.setup.timeout(), c.to + t.setup.timeout()})
 }
 
 // isInSteadyDelay reports whether no fault meets a call but delays that had begun before it. However

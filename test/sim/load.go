@@ -197,7 +197,10 @@ type client struct {
 func (c *client) run(stopped *atomic.Bool) {
 	w := c.key.workload
 	interval := c.round.setup.pace(w.every * time.Duration(w.clients))
-	end := forever
+	begin, end := c.round.now(), forever
+	if w.comes > 0 {
+		begin += c.upTo(c.round.setup.pace(w.comes))
+	}
 	if w.stays > 0 {
 		end = c.round.now() + c.upTo(c.round.setup.pace(w.stays))
 	}
@@ -205,6 +208,9 @@ func (c *client) run(stopped *atomic.Bool) {
 		time.Sleep(c.upTo(interval) + interval/2)
 		if stopped.Load() || c.round.now() > end {
 			return
+		}
+		if c.round.now() < begin {
+			continue
 		}
 		// A client that isn't drained sticks to a replica that is closing.
 		serves, _ := c.requesterState()

@@ -29,6 +29,7 @@ type workload struct {
 	clients int
 	every   time.Duration // the mean time between two calls of ask for a key
 	ask     func(c *client)
+	comes   time.Duration              // if not 0, a client begins after a random time of up to this
 	stays   time.Duration              // if not 0, a client goes away after a random time of up to this
 	lower   func(limits string) string // the limit after the event "change limit"
 
@@ -174,6 +175,10 @@ var workloads = []workload{
 	{ // no renewal hides a lost lease
 		name: "leased", limits: []string{"2 concurrent"}, keys: 30, drawsAside: true,
 		prepare: leaseForLong, check: checkLeases, audit: leaseForLong,
+	},
+	{ // a window may begin during a fault
+		name: "settled anew", limits: yearly, keys: 4, drawsAside: true,
+		clients: 1, every: time.Second / 10, ask: reserve(4, 30*time.Millisecond), comes: 8 * time.Second,
 	},
 }
 

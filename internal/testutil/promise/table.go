@@ -39,7 +39,7 @@ var table = [...]row{
 		situation: "the owner is slow, frozen or out of reach",
 		over:      cell{"≤ max(b, N) + r·t, charged afterwards", withoutOwner},
 		early:     cell{"while it lasts; afterwards only for keys that were over their limit", unbounded},
-		forgotten: cell{"none", zero},
+		forgotten: cell{"none, unless a window begins meanwhile", zero},
 	},
 	Crash: {
 		situation: "a replica or a zone crashes",
