@@ -19,9 +19,9 @@ type settledCharges [64]struct {
 }
 
 // record is opaque.Settled.Record for the slot of r. A free receipt changes no charge, so it can be
-// used any number of times, unless it gives up a place in line.
+// used any number of times.
 func (t *settledCharges) record(r *opaque.ReceiptData, tokens int64) (ok bool) {
-	if r.Free && !r.IsPlace() {
+	if r.Kind == opaque.Free {
 		return true
 	}
 	mu, slot := t.slotOf(r)

@@ -20,7 +20,7 @@ func (s *Settled) Record(r *ReceiptData, tokens int64) (ok bool) {
 		if tokens <= s.tokens {
 			return false
 		}
-		r.Tokens, r.Settlements, r.IsTurn = s.tokens, s.settlements, false
+		r.Tokens, r.Settlements = s.tokens, s.settlements
 	}
 	*s = Settled{r.Serial, tokens, r.Settlements + 1}
 	return true

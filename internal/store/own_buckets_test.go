@@ -35,7 +35,7 @@ func drawOperation(t *rapid.T, rule *limit.Rule) store.Request {
 	operations := map[string]store.Request{
 		"take":         {Tokens: tokens},
 		"take at most": {Tokens: tokens, AtMost: true},
-		"wait":         {Tokens: tokens, MaxWait: 48 * time.Hour},
+		"wait":         {Tokens: tokens, Caller: store.Waits, MaxWait: 48 * time.Hour},
 		"peek":         {Op: store.Peek, Tokens: tokens},
 		"inspect":      {Op: store.Inspect},
 		"charge":       {Op: store.Settle, Tokens: tokens},

@@ -101,11 +101,15 @@ func TestRunningTotalAtAllReplicas(t *testing.T) {
 		rule := bucket.MustRule("quota", "10000/year fixed")
 		s.Any().MustTake(rule, "ann", 5000)
 		first := takeText(s.Any(), rule, "ann", 100)
-		for total := int64(10); total <= 300; total += 10 {
-			if _, err := first.settleAt(s, s.Any(), total); err != nil {
+		for total := int64(10); total <= 1200; total += 10 {
+			at := s.Any()
+			if total <= 600 { // a connection stays with one replica for a while
+				at = s.Replicas[total/340]
+			}
+			if _, err := first.settleAt(s, at, total); err != nil {
 				s.Fatalf("Settle(%d) = %v, want nil", total, err)
 			}
-			_, _ = first.settleAt(s, s.Any(), total-5) // a late call, which changes nothing
+			_, _ = first.settleAt(s, at, total-5) // a late call, which changes nothing
 			wantCharged(s, rule, "ann", 5000+total)
 		}
 	})
@@ -133,6 +137,21 @@ func TestReceiptOfARepeat(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The receipts of a use and of its repeat have the same number, also in the rings of their replicas.
+func TestReceiptOfARepeatAtTheFirstReplica(t *testing.T) {
+	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+		rule, a, b := bucket.MustRule("quota", "10000/year fixed"), s.Replicas[0], s.Replicas[1]
+		first := takeText(s.Replicas[2], rule, "ann", 100)
+		_, errUse := first.settleAt(s, a, 40)
+		ofRepeat, errRepeat := first.settleAt(s, b, 300)
+		_, errNext := ofRepeat.settleAt(s, a, 92)
+		if err := errors.Join(errUse, errRepeat, errNext); err != nil {
+			s.Fatal(err)
+		}
+		wantCharged(s, rule, "ann", 92)
+	})
 }
 
 // A replica at which the owner has refused a receipt must not take the charge's next one for used.

@@ -120,6 +120,48 @@ func TestLargeCallOfLowPriorityStopsNoOther(t *testing.T) {
 	})
 }
 
+// Two pools of low priority with similar costs get equal turns, even if a power of two lies between the costs.
+func TestSimilarCostsOfLowPriorityShareALine(t *testing.T) {
+	sim.Long(t)
+	for text, costs := range map[string][2]int64{
+		"90000 per 6s; 20000000/day calendar": {1000, 1100},
+		"1000 per 6s sliding":                 {15, 16},
+		"1000 per 6s fixed":                   {70, 120},
+	} {
+		t.Run(text, func(t *testing.T) {
+			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
+				small := startWorkers(s, s.Replicas[1], 5, rule.LowPriority(20), key, costs[0])
+				large := startWorkers(s, s.Replicas[2], 5, rule.LowPriority(20), key, costs[1])
+				time.Sleep(time.Minute)
+				small.stop()
+				large.stop()
+				if m, l := small.turns.Load(), large.turns.Load(); 3*min(m, l) < 2*max(m, l) {
+					s.Errorf("the costs %v get %d and %d turns, want about as many", costs, m, l)
+				}
+			})
+		})
+	}
+}
+
+// A queue is longer than the deadline of its requests. Each is served, or refused at once.
+func TestQueueRefusesAtOnce(t *testing.T) {
+	withLine(t, "10/second leaky burst 100", func(s *sim.Cluster, rule *bucket.Rule, key string) {
+		var served, late atomic.Int64
+		offer(s, 500, time.Second/25, 3*time.Second, func(ctx context.Context, r *sim.Replica) error {
+			began := time.Now()
+			if callQueued(ctx, r, rule, key) == nil {
+				served.Add(1)
+			} else if time.Since(began) > sim.HedgeDelay {
+				late.Add(1)
+			}
+			return nil
+		})
+		if served.Load() < 225 || late.Load() > 0 {
+			s.Errorf("%d requests are served and %d refused late, want at least 225 and 0", served.Load(), late.Load())
+		}
+	})
+}
+
 // The owner's grants reach a replica after its timeout. Its callers must not stay first and waste every turn.
 func TestUnheardCallersHoldNobodyUp(t *testing.T) {
 	sim.Long(t)
