@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
 func TestReceiptAsText(t *testing.T) {
@@ -47,11 +48,12 @@ func TestReceiptAsText(t *testing.T) {
 	})
 }
 
+// The last bytes are those that commit 2394a3aa reads.
 func TestReceiptHeaderLayout(t *testing.T) {
-	for flag := range 3 {
-		h := receiptHeader{1, 2, 3, 4, newUint24(5), -6, 7, 8, flag == 0, flag == 1, flag == 2}
-		if want, _ := binary.Append(nil, binary.BigEndian, h); !bytes.Equal(h.appendTo(nil), want) {
-			t.Errorf("appendTo() = %x, want %x", h.appendTo(nil), want)
+	for kind, end := range map[opaque.Kind]string{opaque.Charged: "\x00\x00", opaque.Turn: "\x00\x01", opaque.Free: "\x01\x00", opaque.Place: "\x01\x01"} {
+		h := receiptHeader{1, 2, 3, 4, newUint24(5), -6, 7, 8, kind == opaque.Turn, kind}
+		if want, _ := binary.Append(nil, binary.BigEndian, h); !bytes.Equal(h.appendTo(nil), want) || !bytes.HasSuffix(want, []byte(end)) {
+			t.Errorf("appendTo() = %x, want %x, which must end with %x", h.appendTo(nil), want, end)
 		}
 	}
 }
