@@ -80,8 +80,8 @@ const (
 	longestFailing = 2 * time.Second
 	// freezeFailures is how many calls a process may lose before it leaves a frozen sidecar after a second.
 	freezeFailures = int(time.Second/callInterval) + 1
-	// crashFailures is how many calls of all processes a crash can hit by chance.
-	crashFailures = 6
+	// crashFailures is how many calls a process may have in flight at a crash.
+	crashFailures = 1
 )
 
 // startFleet starts the processes of each kind of client.
@@ -115,21 +115,21 @@ func TestFaultsBehindBalancers(t *testing.T) {
 			for _, c := range callers {
 				c.client.awaitStream()
 			}
-			check := func(name string, most int, fault func()) {
+			mostHit := len(callers) * 2 / 3 // a sidecar has a third of the streams, or half after the restarts
+			check := func(name string, perProcess int, fault func()) {
 				callDuring(t, callers, func() {
 					fault()
 					awaitCluster(t, sidecars)
 					awaitSuccesses(t, callers, 10) // HAProxy needs two health checks to notice the sidecar
 				})
-				checkFailures(t, name, callers, most)
+				checkFailures(t, name, callers, mostHit*perProcess)
 			}
 
 			callDuring(t, callers, func() { restartAll(t, sidecars, callers) })
 			checkNoFailure(t, "a rolling restart", callers)
 
 			// A fault drives all streams from its sidecar, so each of these hits one that has had time to get some.
-			// It holds a third of the streams, or half after the restarts.
-			check("a freeze", len(callers)*2/3*freezeFailures, func() {
+			check("a freeze", freezeFailures, func() {
 				s := sidecars[0]
 				must(t, s.process.Signal(syscall.SIGSTOP))
 				time.Sleep(25 * time.Second) // the calls of the first 10 s time out
