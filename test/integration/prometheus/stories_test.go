@@ -160,7 +160,7 @@ func switchOff(off, afterwards time.Duration) func(*recording) {
 	}
 }
 
-// spanRegions follows docs/regions.md, with a replica in each of three regions.
+// spanRegions follows docs/scale.md#several-regions, with a replica in each of three regions.
 func spanRegions(roundTrip time.Duration) func(*recording) {
 	return func(r *recording) {
 		r.Net.SetLatency(roundTrip / 2)
