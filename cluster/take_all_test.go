@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -20,4 +22,25 @@ func TestDeniedTakeAllShowsWhatIsLeft(t *testing.T) {
 			}
 		}
 	})
+}
+
+// As Take does, TakeAll admits a request after a panic, and warns of one after Close.
+func TestTakeAllOnAFailedNode(t *testing.T) {
+	var log strings.Builder
+	n, rule := start(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}), bucket.MustRule("api", "9/hour")
+	wantDegraded := func(when string) {
+		got, err := n.TakeAll(t.Context(), []bucket.Charge{{Rule: rule, Key: "ann", Tokens: 1}, {Rule: rule, Key: "bob", Tokens: 1}})
+		if err != nil || !got.Allowed() || !got[0].Degraded || !got[1].Degraded {
+			t.Errorf("%s: TakeAll() = %+v, %v; want two degraded admissions", when, got, err)
+		}
+	}
+	n.router.Ownership = nil
+	wantDegraded("with a panic")
+	n.router.Ownership = n.ownership
+	_ = n.Close()
+	wantDegraded("after Close")
+	_ = n.Close() // flushes the log
+	if !strings.Contains(log.String(), "close the node last") {
+		t.Errorf("no warning about the request after Close in:\n%s", &log)
+	}
 }

@@ -60,33 +60,40 @@ func TestRulesForOneKeyTakeOneRoundTrip(t *testing.T) {
 	})
 }
 
-// Two owners freeze just as a request arrives. Its hedged requests overlap, and the owners' late answers
-// charge nothing twice.
+// Two owners fail just as a request arrives. Its hedged requests wait neither for each other nor for a
+// slow owner, and a late answer charges nothing twice.
 func TestRulesForOneKeyHedgeTogether(t *testing.T) {
-	sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-		var requests []loadRequest
-		for _, name := range keysOf(12) {
-			requests = append(requests, loadRequest{bucket.MustRule(name, "9/day fixed"), "acme"})
-		}
-		frozen := s.Replicas[2:]
-		for _, r := range frozen {
-			r.Pause()
-		}
-		began := time.Now()
-		if ok := takeAll(s.Context(), s.Replicas[0], requests...); !ok || time.Since(began) > sim.RequestTimeout {
-			s.Errorf("allowed is %v after %v, want true within %v", ok, time.Since(began), sim.RequestTimeout)
-		}
-		for _, r := range frozen {
-			r.Resume()
-		}
-		s.Settle()
-		time.Sleep(time.Second)
-		for _, req := range requests {
-			if tokens := charged(s, req); tokens != 1 {
-				s.Errorf("rule %s is charged %d tokens, want 1", req.rule.Name(), tokens)
-			}
-		}
-	})
+	for name, fail := range map[string]func(*sim.Cluster, *sim.Replica){
+		"both freeze":   func(_ *sim.Cluster, r *sim.Replica) { r.Pause() },
+		"one is killed": func(s *sim.Cluster, r *sim.Replica) { s.Kill(r); time.Sleep(10 * sim.RoundTrip) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
+				var charges []bucket.Charge
+				for _, name := range keysOf(60) {
+					charges = append(charges, bucket.Charge{Rule: bucket.MustRule(name, "9/day fixed"), Key: "acme", Tokens: 1})
+				}
+				frozen := s.Replicas[2]
+				fail(s, s.Replicas[3])
+				frozen.Pause()
+				began := time.Now()
+				all, err := s.Replicas[0].TakeAll(s.Context(), charges)
+				if took := time.Since(began); err != nil || took > sim.RequestTimeout {
+					s.Errorf("TakeAll() = %v after %v, want decisions within %v", err, took, sim.RequestTimeout)
+				}
+				for _, r := range s.Replicas {
+					r.Resume()
+				}
+				s.Settle()
+				time.Sleep(time.Second)
+				for i, c := range charges {
+					if got, used := all[i].Receipt.Tokens(), charged(s, loadRequest{c.Rule, c.Key}); got != 1 || used != 1 {
+						s.Errorf("rule %s: the receipt has %d tokens, and %d are charged; want 1", c.Rule.Name(), got, used)
+					}
+				}
+			})
+		})
+	}
 }
 
 // A client that has used its own limit asks on many connections. Another client still gets all
