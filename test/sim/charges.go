@@ -149,6 +149,8 @@ func (t *trial) chargedInVain(ch *charge) span {
 		return span{ch.from, forever}
 	case ch.method == waitMethod && ch.RetryAfter == 0:
 		return span{ch.from, forever} // its turn comes back only if nobody waits behind it
+	case ch.method == waitMethod && ch.length() > t.setup.roundTrip():
+		return ch.span // it stood in line, and others were told later turns; a move of the key can cost it its own
 	case !needsRefund:
 		return never
 	case ch.requester.life.to <= refunded:
