@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// The budgets for the bytes that three replicas write. docs/persistence.md has the results.
+// The budgets for the bytes that three replicas write. docs/internals/resources.md has the results.
 func TestBytesWrittenPerDay(t *testing.T) {
 	sim.Long(t)
 	for _, tt := range []struct {
