@@ -145,6 +145,19 @@ func TestHeadersCountDownALocalShare(t *testing.T) {
 	})
 }
 
+// A refund that waits for a silent owner reads no bucket, so r stays that of the admission.
+func TestHeadersOutlastAQueuedRefund(t *testing.T) {
+	sim.RunReplicas(t, 3, func(c *sim.Cluster) {
+		rule, owner := bucket.MustRule("login", "90/day"), c.Replicas[1]
+		limits := httpmw.New(c.Replicas[0].Node, httpmw.Header("X-User")).With(rule, httpmw.OnlyStatus(http.StatusUnauthorized))
+		login := by(user, owner.KeyOf(rule, 0)).http("/")
+		c.Crash(owner)
+		if a, err := answerOf(record(limits.Wrap(ann.handler(func() {})), login)); err != nil || !strings.Contains(a.limits, ";r=89;") {
+			c.Errorf("got %+v, %v; want r=89", a, err)
+		}
+	})
+}
+
 // A login of low priority that queues behind running ones isn't denied again at each look at the reserve.
 func TestQueuedLoginIsDeniedOnce(t *testing.T) {
 	sim.Run(t, func(c *sim.Cluster) {
