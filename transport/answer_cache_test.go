@@ -66,6 +66,10 @@ func TestAnswersMoveWithThePartition(t *testing.T) {
 			t.Errorf("Find(request %d) = %d, %t; want known %t, with %d tokens if so", i, tokens, known, want, i)
 		}
 	}
+	var repeated store.Verdict
+	if !next.Once(id(19), &store.Request{Rule: testRule(t, 1)}, merged, &repeated, func() bool { return false }) || !repeated.Allowed {
+		t.Errorf("Once(request 19) = %+v, want the former owner's answer", repeated)
+	}
 	if err := third.Merge(1, next.Append(nil, 1, merged.Add(MaxReportDelay)), 0); err != nil {
 		t.Fatal(err)
 	}

@@ -117,6 +117,26 @@ func TestSettlementAfterAChange(t *testing.T) {
 	})
 }
 
+// A bucket of 100 an hour has used 5 tokens. A cost of 145 exceeds both that limit and a new one of 10.
+func TestWhichLimitGetsADebt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		per     time.Duration // of the new limit
+		receipt Receipt
+		debt    int64
+		full    time.Duration
+	}{
+		"the former one, which may have admitted the request": {time.Hour, Receipt{Tokens: 1}, 50, 90 * time.Minute},
+		"the new one, if it refills sooner":                   {time.Minute, Receipt{Tokens: 1}, 140, 15 * time.Minute},
+		"the new one, if the cost has no receipt":             {time.Hour, Receipt{}, 140, 15 * time.Hour},
+	} {
+		b, _ := Bucket{}.Take(newPart(t, Spec{Count: 100, Per: int64(time.Hour)}), 5, at(0))
+		b = b.Settle(newPart(t, Spec{Count: 10, Per: int64(tt.per)}), 145, tt.receipt, at(0))
+		if debt, full := b.Debt(at(0)), time.Duration(b.FullAt); debt != tt.debt || full != tt.full {
+			t.Errorf("%s: Settle() leaves a debt of %d, full after %v; want %d and %v", name, debt, full, tt.debt, tt.full)
+		}
+	}
+}
+
 // A change of the count keeps the usage in both directions, even by way of 0.
 func TestChangeKeepsTheConsumption(t *testing.T) {
 	forAllPairs(t, func(t *testing.T, random *rand.Rand, a, b *Part) {

@@ -107,6 +107,20 @@ func TestGoldenBuckets(t *testing.T) {
 	}
 }
 
+// The changes for a standby name a bucket that is full again by its ID alone.
+func TestGoldenReset(t *testing.T) {
+	rule := bucket.MustRule("api", "10/day")
+	r := store.Request{Rule: opaque.Rule(rule).Compiled, Digest: digestOf(rule, "alice"), Tokens: 4}
+	owner := store.New(store.Config{Epoch: midnight.UnixNano(), TrackChanges: true})
+	owner.Own(r.Digest.Partition())
+	for _, r.Op = range []store.Op{store.Take, store.Reset} {
+		owner.Decide(&r, 0, new(store.Verdict))
+	}
+	var changes []byte
+	owner.Changes(0, func(int, bool) bool { return true }, func(_ int, b []byte) { changes = slices.Clone(b) })
+	golden.Same(t, "reset.buckets.v1.bin", changes)
+}
+
 // A report has the states of its key's limits, without the rest of a copy.
 func TestGoldenStates(t *testing.T) {
 	const now = int64(time.Hour)

@@ -14,6 +14,7 @@ func TestCensusFollowsThePartition(t *testing.T) {
 		defer release()
 		r.silent.Store(replica.Incarnation(crashed), true)
 		r.tables[claimant].StartCensus(key1Partition, []replica.Incarnation{worker})
+		r.tables[claimant].StartCensus(key1Partition+1, []replica.Incarnation{next}) // joins the batch
 		r.merge(next, r.tables[claimant].Append(nil, key1Partition))
 		r.owner.Store(next)
 		if granted, _ := r.acquire(next, 1); granted {

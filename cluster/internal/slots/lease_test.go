@@ -291,6 +291,16 @@ func TestEndsOfLongLeasesLeaveRoom(t *testing.T) {
 	})
 }
 
+func TestEndDuringARenewalReachesTheOwner(t *testing.T) {
+	simulate(t, 2, func(r *replicas) {
+		r.must(r.lease(1, 1, time.Hour))
+		r.Go(func() { _ = r.tables[2].RenewLease(r.Context(), key1, 1, time.Hour) })
+		time.Sleep(latency / 2)
+		r.must(r.tables[2].EndLease(r.Context(), key1, 1, time.Hour))
+		r.expectTaken(0, "after the end")
+	})
+}
+
 func TestUnconfirmedChangesAreBounded(t *testing.T) {
 	simulate(t, 2, func(r *replicas) {
 		r.silent.Store(replica.Incarnation(1), true)

@@ -443,5 +443,9 @@ func TestRenewalsFollowTheKey(t *testing.T) {
 				r.Fatalf("after %d moves, a second request runs", i+1)
 			}
 		}
+		r.move(2)
+		if granted, _ := r.acquire(4, 2); !granted {
+			r.Error("a request doesn't follow the key")
+		}
 	})
 }
