@@ -17,7 +17,7 @@
 //
 //	limits := httpmw.New(otel.Trace(node), httpmw.ClientIP())
 //
-// A key is never an attribute. docs/observability.md in the repository lists the metrics.
+// A key is never an attribute. docs/observability.md in the repository lists the main metrics.
 package otel
 
 import (

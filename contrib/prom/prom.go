@@ -10,8 +10,8 @@
 // A key is never a label, so the number of series is bounded: the values of labels are up to 128
 // rule names, the names and addresses of the replicas, and a few constants.
 //
-// docs/observability.md in the repository lists the metrics, and describes the alerts and the
-// dashboard in the directory of this package.
+// docs/observability.md in the repository lists the main metrics, and describes the alerts and
+// the dashboard in the directory of this package.
 package prom
 
 import (

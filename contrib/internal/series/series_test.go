@@ -1,6 +1,7 @@
 package series_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -56,22 +57,27 @@ func TestLabels(t *testing.T) {
 	}
 }
 
-// The documentation lists the same metrics.
+// The documentation lists the metrics that the alerts use, and agrees with the table on all that it lists.
 func TestTableInTheDocumentation(t *testing.T) {
 	doc, err := os.ReadFile("../../../docs/observability.md")
-	if err != nil {
+	alerts, alertsErr := os.ReadFile("../../prom/alerts.yaml")
+	if err := errors.Join(err, alertsErr); err != nil {
 		t.Fatal(err)
 	}
-	var rows strings.Builder
+	rest := string(doc)
 	for _, m := range series.Table() {
 		labels := ""
 		if len(m.Labels) > 0 {
 			labels = "{" + strings.Join(m.Labels, ",") + "}"
 		}
-		fmt.Fprintf(&rows, "- `%s%s` (%v): %s\n", m.Prometheus(), labels, m.Kind, m.Help)
+		row := fmt.Sprintf("- `%s%s` (%v): %s\n", m.Prometheus(), labels, m.Kind, m.Help)
+		if regexp.MustCompile(m.Prometheus()+`(_bucket)?\b`).Match(alerts) && !strings.Contains(rest, row) {
+			t.Errorf("docs/observability.md must have this row:\n%s", row)
+		}
+		rest = strings.Replace(rest, row, "", 1)
 	}
-	if !strings.Contains(string(doc), rows.String()) {
-		t.Errorf("docs/observability.md must have these rows:\n%s", &rows)
+	if row := regexp.MustCompile("(?m)^- `shoal_.*").FindString(rest); row != "" {
+		t.Errorf("docs/observability.md has a row that the table lacks:\n%s", row)
 	}
 	for p := bucket.PathLocal; p < 20; p++ {
 		if word, err := p.MarshalText(); err == nil && !strings.Contains(string(doc), "| `"+string(word)+"` |") {

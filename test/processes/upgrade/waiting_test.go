@@ -144,7 +144,7 @@ func (w *workers) waitInOneCall(l Line) error {
 	return fmt.Errorf("no turn within %v", patience)
 }
 
-// waitWithTicket follows the table in docs/json-api-waiting.md. Like the clients, it keeps its first ticket.
+// waitWithTicket follows the table in docs/json-api.md. Like the clients, it keeps its first ticket.
 func (w *workers) waitWithTicket(l Line) error {
 	fields := map[string]any{}
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
