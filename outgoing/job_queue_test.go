@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -124,24 +125,14 @@ func (q *jobQueue) putBack(j *job, delay time.Duration) {
 
 // start starts workers, which run until stop is called or the test ends. stop cancels their jobs.
 func (q *jobQueue) start(count int, work worker) (stop func()) {
-	ctx, cancel := context.WithCancel(q.Context())
-	var running sync.WaitGroup
-	for range count {
-		running.Go(func() {
-			for ctx.Err() == nil {
-				select {
-				case j := <-q.due:
-					q.try(ctx, j, work)
-				case <-ctx.Done():
-				}
-			}
-		})
-	}
-	q.Cleanup(running.Wait)
-	return func() {
-		cancel()
-		running.Wait()
-	}
+	return waittest.NewBacklog(q).Start(count, func(ctx context.Context, _ int) error {
+		select {
+		case j := <-q.due:
+			q.try(ctx, j, work)
+		case <-ctx.Done():
+		}
+		return nil
+	}).Stop
 }
 
 // try runs a job once.
@@ -215,8 +206,9 @@ func (q *jobQueue) refuseNext(pause time.Duration) {
 	q.refusal = pause
 }
 
-// receive is the provider's end of a call. It returns the pause that it asks for, or 0.
-func (q *jobQueue) receive(ctx context.Context, host string) (pause time.Duration, err error) {
+// receive is the provider's end of a call.
+func (q *jobQueue) receive(ctx context.Context, host string) error {
+	var pause time.Duration
 	q.update(host, func(s *hostStats) {
 		if !s.lastCall.IsZero() {
 			s.longestPause = max(s.longestPause, time.Since(s.lastCall))
@@ -224,23 +216,17 @@ func (q *jobQueue) receive(ctx context.Context, host string) (pause time.Duratio
 		s.sentCalls, s.lastCall = s.sentCalls+1, time.Now()
 		pause, q.refusal = q.refusal, 0
 	})
-	return pause, working(q.callLength)(ctx)
+	if err := working(q.callLength)(ctx); err != nil || pause == 0 {
+		return err
+	}
+	return refusedWith(tryResult(http.StatusTooManyRequests, "Retry-After", fmt.Sprint(pause.Seconds())))
 }
 
 // transport returns the printed transport, which leads to the provider.
 func (q *jobQueue) transport(node *cluster.Node) *outgoing.Transport {
 	transport := workerTransport(node, q.rule)
 	transport.Concurrent, transport.Pause = q.concurrent, outgoing.RetryAfter
-	transport.Base = sender(func(r *http.Request) (*http.Response, error) {
-		pause, err := q.receive(r.Context(), r.URL.Host)
-		switch {
-		case err != nil:
-			return nil, err
-		case pause > 0:
-			return answering(tryResult(http.StatusTooManyRequests, "Retry-After", fmt.Sprint(pause.Seconds())), http.NoBody)(r)
-		}
-		return answering(fine, http.NoBody)(r)
-	})
+	transport.Base = sender(func(r *http.Request) (*http.Response, error) { return respond(q.receive(r.Context(), r.URL.Host)) })
 	return transport
 }
 
@@ -255,16 +241,12 @@ func (j *job) do(ctx context.Context, transport *outgoing.Transport) error {
 			return snooze(0)
 		}
 		r, _ := http.NewRequestWithContext(ctx, "POST", "https://"+j.host, nil)
-		w, err := transport.RoundTrip(r)
+		err := resultOf(transport.RoundTrip(r))
 		if _, noTurn := errors.AsType[*outgoing.WaitError](err); noTurn && j.resumes {
 			return snooze(0)
 		}
 		if err != nil {
 			return err
-		}
-		w.Body.Close()
-		if w.StatusCode != http.StatusOK {
-			return refusedWith(*w)
 		}
 	}
 	return nil
@@ -285,10 +267,7 @@ func requeueingWith(transport *outgoing.Transport) worker {
 // mailing is the same without HTTP, for jobs of one call.
 func mailing(q *jobQueue, node *cluster.Node) worker {
 	return func(ctx context.Context, j *job) error {
-		send := func(string) error {
-			_, err := q.receive(ctx, j.host)
-			return err
-		}
+		send := func(string) error { return q.receive(ctx, j.host) }
 		return sendOrRequeue(ctx, node, q.rule, j.host, "a mail", send, snoozeJob)
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -98,24 +98,14 @@ func slotsRule(name string, slots float64) *bucket.Rule {
 
 // ask sends a question, and settles its cost.
 func (g gateway) ask(ctx context.Context, transport *outgoing.Transport, q question) error {
-	_, err := askAndSettle(context.WithValue(ctx, questionKey{}, q), func(ctx context.Context, _ string) (answer completion, err error) {
+	return settling(q.prompt+q.answer, func(ctx context.Context) error {
 		// NewRequest doesn't know the length of a body that a gateway passes on.
 		r, _ := http.NewRequestWithContext(ctx, "POST", "https://api.example.com", io.NopCloser(strings.NewReader("")))
 		if !g.losesLength {
 			r.ContentLength = 4 * q.prompt
 		}
-		w, err := transport.RoundTrip(r)
-		if err != nil {
-			return answer, err
-		}
-		defer w.Body.Close()
-		if w.StatusCode != http.StatusOK {
-			return answer, refusedWith(*w)
-		}
-		answer.Usage.TotalTokens = q.prompt + q.answer
-		return answer, nil
-	})
-	return err
+		return resultOf(transport.RoundTrip(r))
+	})(context.WithValue(ctx, questionKey{}, q))
 }
 
 // gatewayResult has percentages.
@@ -149,31 +139,28 @@ func (g gateway) checkOn(s *sim.Cluster, worst gatewayResult) {
 // run lets the users call at random times, on all replicas. The batch never runs out of jobs.
 func (g gateway) run(s *sim.Cluster) gatewayResult {
 	newMeter := providerAlgorithms[g.algorithm]
-	provider := &modelProvider{tokens: newMeter(g.tokens), requests: newMeter(g.requests)}
+	provider := &modelProvider{waittest.Provider{Tokens: newMeter(int64(g.tokens), time.Minute), Requests: newMeter(int64(g.requests), time.Minute)}}
 	var users, jobs []*outgoing.Transport
 	for _, replica := range s.Replicas {
 		u, j := g.transports(replica.Node, provider)
 		users, jobs = append(users, u), append(jobs, j)
 	}
 
-	batch, stop := context.WithCancel(s.Context())
-	var workers sync.WaitGroup
-	defer workers.Wait()
-	defer stop()
+	batch := waittest.NewBacklog(s)
+	defer batch.Stop()
 	workerCount := batchWorkers(jobs[0])
 	if g.withoutBatch {
 		workerCount = 0
 	}
 	for worker := range workerCount {
-		workers.Go(func() {
-			for random := rand.New(rand.NewPCG(2, uint64(worker))); batch.Err() == nil; {
-				q := g.prompts.draw(random)
-				q.answer += g.extraAnswer
-				err := g.ask(batch, jobs[worker%len(jobs)], q)
-				if _, noTurn := errors.AsType[*outgoing.WaitError](err); noTurn {
-					_ = working(time.Minute)(batch) // all other jobs are requeued too
-				}
+		random := rand.New(rand.NewPCG(2, uint64(worker)))
+		batch.Start(1, func(ctx context.Context, _ int) error {
+			q := g.prompts.draw(random)
+			q.answer += g.extraAnswer
+			if _, noTurn := errors.AsType[*outgoing.WaitError](g.ask(ctx, jobs[worker%len(jobs)], q)); noTurn {
+				_ = working(time.Minute)(ctx) // all other jobs are requeued too
 			}
+			return nil
 		})
 	}
 
@@ -183,18 +170,15 @@ func (g gateway) run(s *sim.Cluster) gatewayResult {
 	began := time.Now()
 	for random := rand.New(rand.NewPCG(1, 2)); time.Since(began) < length; calls++ {
 		transport, q := users[calls%len(users)], g.prompts.draw(random)
-		c.running.Go(func() {
-			if g.ask(c.ctx, transport, q) == nil {
-				c.answers.Add(1)
-			}
-		})
+		c.begin(func(ctx context.Context) error { return g.ask(ctx, transport, q) })
 		time.Sleep(time.Duration(random.ExpFloat64() * interval))
 	}
-	counts, minutes := provider.counts(), time.Since(began).Minutes()
+	usedTokens, _ := provider.Usage()
+	accepted, refused, minutes := float64(provider.Accepted.Len()), float64(provider.Refused.Len()), time.Since(began).Minutes()
 	c.running.Wait()
 	return gatewayResult{
 		served:  100 * float64(c.answers.Load()) / float64(calls),
-		refused: 100 * counts.refused / (counts.refused + counts.accepted),
-		used:    100 * max(counts.usedTokens/g.tokens, counts.accepted/g.requests) / minutes,
+		refused: 100 * refused / (refused + accepted),
+		used:    100 * max(float64(usedTokens)/g.tokens, accepted/g.requests) / minutes,
 	}
 }

@@ -226,16 +226,10 @@ func TestPhotosNeedTheCap(t *testing.T) {
 		withNode(t, func(t *testing.T, node *cluster.Node) {
 			transport := modelTransport(node, "large")
 			change(transport)
-			ask := post(transport, 0, 300_000, working(5*time.Second))
+			ask := settling(1200, post(transport, 0, 300_000, working(5*time.Second)))
 			c := callers{ctx: context.WithValue(t.Context(), http.ServerContextKey, &http.Server{})}
 			for range 100 {
-				c.begin(func(ctx context.Context) error {
-					_, err := askAndSettle(ctx, func(ctx context.Context, _ string) (answer completion, err error) {
-						answer.Usage.TotalTokens = 1200
-						return answer, ask(ctx)
-					})
-					return err
-				})
+				c.begin(ask)
 				time.Sleep(2 * time.Second)
 			}
 			c.running.Wait()

@@ -109,13 +109,7 @@ func TestWorkersFollowRedirects(t *testing.T) {
 			return answering(fine, http.NoBody)(r)
 		})
 		client := &http.Client{Transport: transport}
-		workThrough(jobs, 200, func(int) error {
-			w, err := client.Post("https://api.example.com/orders", "", nil)
-			if err != nil {
-				return err
-			}
-			return w.Body.Close()
-		})
+		workThrough(jobs, 200, func(int) error { return resultOf(client.Post("https://api.example.com/orders", "", nil)) })
 		if orders.Load() != jobs || pages.Load() != jobs {
 			t.Errorf("the provider got %d orders and served %d pages, want %d of each", orders.Load(), pages.Load(), jobs)
 		}

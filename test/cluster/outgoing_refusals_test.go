@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -17,22 +18,13 @@ import (
 type modelAccount struct {
 	tokens, requests *bucket.Rule
 	calls            sync.WaitGroup
-
-	mu   sync.Mutex
-	sent []time.Time
+	waittest.Provider
 }
 
 const modelHost = "model"
 
 func newModelAccount(tokens, requests string) *modelAccount {
 	return &modelAccount{tokens: bucket.MustRule("tokens", tokens), requests: bucket.MustRule("requests", requests)}
-}
-
-func (a *modelAccount) RoundTrip(*http.Request) (*http.Response, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.sent = append(a.sent, time.Now())
-	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
 }
 
 // call begins a call, which may be refused.
@@ -60,7 +52,7 @@ func TestRefusedOutgoingCallsCostNothing(t *testing.T) {
 						}
 						a.calls.Wait()
 						tokens, requests := a.tokens.Capacity()-worker.Left(a.tokens, modelHost), a.requests.Capacity()-worker.Left(a.requests, modelHost)
-						if sent := int64(len(a.sent)); sent < 10 || tokens > cost*sent || requests > sent {
+						if sent := int64(a.Accepted.Len()); sent < 10 || tokens > cost*sent || requests > sent {
 							s.Errorf("%d calls were sent, and have used %d tokens and %d requests", sent, tokens, requests)
 						}
 					})
@@ -86,8 +78,8 @@ func TestRefusedOutgoingCallsTakeNoTurns(t *testing.T) {
 		}
 		usedUp.calls.Wait()
 		other.calls.Wait()
-		if len(other.sent) != calls {
-			s.Errorf("%d of %d calls were sent", len(other.sent), calls)
+		if other.Accepted.Len() != calls {
+			s.Errorf("%d of %d calls were sent", other.Accepted.Len(), calls)
 		}
 	})
 }
@@ -108,8 +100,8 @@ func TestRefusedOutgoingCallsInAnOutage(t *testing.T) {
 		s.Calm()
 		s.Settle()
 		time.Sleep(2 * time.Second) // for the reports
-		if left := s.Any().Left(a.tokens, modelHost); len(a.sent) > 0 || left != 1000 {
-			s.Errorf("%d calls were sent, and %d of 1000 tokens are left", len(a.sent), left)
+		if left := s.Any().Left(a.tokens, modelHost); a.Accepted.Len() > 0 || left != 1000 {
+			s.Errorf("%d calls were sent, and %d of 1000 tokens are left", a.Accepted.Len(), left)
 		}
 	})
 }
@@ -126,13 +118,8 @@ func TestOutgoingPaceWithMixedCosts(t *testing.T) {
 		a.call(s.Any(), 1000, time.Minute)
 		a.call(s.Any(), 1000, time.Minute)
 		a.calls.Wait()
-		if len(a.sent) != 22 {
-			s.Fatalf("%d of 22 calls were sent", len(a.sent))
-		}
-		for i, next := range a.sent[1:] {
-			if gap := next.Sub(a.sent[i]); gap < 95*time.Millisecond {
-				s.Errorf("call %d was sent %v after the one before", i+2, gap)
-			}
+		if sent, most := a.Accepted.Len(), a.Accepted.MostWithin(95*time.Millisecond); sent != 22 || most > 1 {
+			s.Errorf("%d calls were sent, up to %d within 95 ms; want 22, and 1", sent, most)
 		}
 	})
 }

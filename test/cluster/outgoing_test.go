@@ -11,18 +11,10 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
-
-// provider is an http.RoundTripper that stands for an API with a limit of 20 requests in a second.
-// All further requests are refused with Retry-After: 2.
-type provider struct {
-	mu      sync.Mutex
-	full    time.Time              // when the provider can take 20 requests at once
-	refused map[string][]time.Time // by the path of the request
-	late    []time.Duration        // for each request during a pause: the time since the pause began
-}
 
 const (
 	providerPause = 2 * time.Second
@@ -32,33 +24,24 @@ const (
 	inFlight = 4 * sim.Latency
 )
 
-func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
-	time.Sleep(sim.Latency)
-	w := p.answer(r.URL.Path, time.Now())
-	time.Sleep(sim.Latency)
-	return w, r.Context().Err()
+// newProvider returns an API with a limit of 20 requests in a second, which asks for a pause with each refusal.
+func newProvider() *waittest.Provider {
+	return &waittest.Provider{Requests: waittest.TokenBucket(time.Second/20, 20, 0), Latency: sim.Latency, Refuse: func(w http.ResponseWriter, _ time.Time) {
+		w.Header().Set("Retry-After", fmt.Sprint(providerPause.Seconds()))
+		w.WriteHeader(http.StatusTooManyRequests)
+	}}
 }
 
-func (p *provider) answer(path string, now time.Time) *http.Response {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, refused := range p.refused[path] {
-		if since := now.Sub(refused); since > inFlight && since < providerPause {
-			p.late = append(p.late, since)
+// lateRequests returns, for each request during a pause of its path, the time since the pause began.
+func lateRequests(p *waittest.Provider) (late []time.Duration) {
+	for _, request := range slices.Concat(p.Accepted.Calls(), p.Refused.Calls()) {
+		for _, refused := range p.Refused.Calls() {
+			if since := request.Time.Sub(refused.Time); request.Path == refused.Path && since > inFlight && since < providerPause {
+				late = append(late, since)
+			}
 		}
 	}
-	w := &http.Response{Status: "200 OK", StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody}
-	if p.full.Before(now) {
-		p.full = now
-	}
-	if p.full.Sub(now) > time.Second*19/20 {
-		p.refused[path] = append(p.refused[path], now)
-		w.Status, w.StatusCode = "429 Too Many Requests", http.StatusTooManyRequests
-		w.Header.Set("Retry-After", "2")
-		return w
-	}
-	p.full = p.full.Add(time.Second / 20)
-	return w
+	return late
 }
 
 // Three replicas want 60 requests a second from a provider that allows 20. The rule of the replicas
@@ -80,7 +63,7 @@ func TestOutgoingRequests(t *testing.T) {
 	} {
 		t.Run(tt.rule, func(t *testing.T) {
 			sim.RunReplicas(t, 4, func(s *sim.Cluster) {
-				rule, p := bucket.MustRule("provider", tt.rule), &provider{refused: map[string][]time.Time{}}
+				rule, p := bucket.MustRule("provider", tt.rule), newProvider()
 				owner, senders := s.Replicas[3], s.Replicas[:3:3]
 				key := owner.KeyOf(rule, 0)
 				var sent sync.WaitGroup
@@ -121,11 +104,11 @@ func TestOutgoingRequests(t *testing.T) {
 					time.Sleep(time.Second / 20)
 				}
 				sent.Wait()
-				if len(p.late) > 0 {
-					t.Errorf("%d requests during a pause, up to %v after it began", len(p.late), slices.Max(p.late))
+				if late := lateRequests(p); len(late) > 0 {
+					t.Errorf("%d requests during a pause, up to %v after it began", len(late), slices.Max(late))
 				}
-				if succeeded < tt.minimum || succeeded+failed != 600 || tt.refused != (len(p.refused) > 0) {
-					t.Errorf("%d requests succeeded, %d failed, and the provider refused %d groups", succeeded, failed, len(p.refused))
+				if succeeded < tt.minimum || succeeded+failed != 600 || tt.refused != (p.Refused.Len() > 0) {
+					t.Errorf("%d requests succeeded, %d failed, and the provider refused %d", succeeded, failed, p.Refused.Len())
 				}
 			})
 		})

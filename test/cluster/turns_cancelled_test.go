@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -29,41 +30,27 @@ func leastCalls(ideal int, latency time.Duration) int {
 	return (ideal*95 + 99) / 100
 }
 
-// strictProvider judges the calls that it gets by a token bucket of its own.
-type strictProvider struct {
-	t        *testing.T
-	interval time.Duration // in which a token comes back
-	burst    int64
-	jitter   time.Duration // how early a call may be
-
-	mu     sync.Mutex
-	fullAt time.Time
-	calls  int
-	early  int
+// strictProvider returns a provider that judges its calls by a token bucket. A call may be early by the jitter.
+func strictProvider(interval time.Duration, burst int64, jitter time.Duration) *waittest.Provider {
+	return &waittest.Provider{Tokens: waittest.TokenBucket(interval, burst, jitter)}
 }
 
-func (p *strictProvider) call(tokens int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	left := max(0, time.Until(p.fullAt)) + time.Duration(tokens)*p.interval
-	if left > time.Duration(p.burst)*p.interval+p.jitter {
-		p.early++
-		return
+// wantCalls fails the test if a provider has refused a call, or has accepted too few.
+func wantCalls(s *sim.Cluster, p *waittest.Provider, least int) {
+	s.Helper()
+	s.Logf("%d calls", p.Accepted.Len())
+	if p.Accepted.Len() < least || p.Refused.Len() > 0 {
+		s.Errorf("%d calls within the limit and %d above it, want at least %d and none", p.Accepted.Len(), p.Refused.Len(), least)
 	}
-	p.fullAt = time.Now().Add(left)
-	p.calls++
 }
 
-// check fails the test if a call was early, or if fewer than least have come since the last check.
-func (p *strictProvider) check(least int) {
-	p.t.Helper()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.t.Logf("%d calls", p.calls)
-	if p.calls < least || p.early > 0 {
-		p.t.Errorf("%d calls within the limit and %d above it, want at least %d and none", p.calls, p.early, least)
+// callInTurn waits for a turn, and calls a provider. An error ends only the worker.
+func callInTurn(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key string, tokens int64, p *waittest.Provider) error {
+	if _, err := r.Wait(ctx, rule, key, tokens); err != nil {
+		return waittest.ErrDone
 	}
-	p.calls, p.early = 0, 0
+	p.Call(tokens)
+	return nil
 }
 
 // 60 callers hang up after 0.1 to 8 s, without a deadline that would tell the owner, and come back.
@@ -76,31 +63,25 @@ func TestImpatientCallersKeepTheProviderBusy(t *testing.T) {
 					s.Net.SetLatency(latency)
 					rule := bucket.MustRule("provider", limit)
 					key, requesters := s.Replicas[0].KeyOf(rule, 0), s.Replicas[1:] // so all calls are equally late
-					provider := &strictProvider{t: t, interval: time.Second / 10, burst: 1, jitter: time.Millisecond}
-					ctx, stop := context.WithCancel(s.Context())
-					var callers sync.WaitGroup
-					for i := range 60 {
-						callers.Go(func() {
-							time.Sleep(rand.N(time.Second / 10))
-							for ctx.Err() == nil {
-								ctx, hangUp := context.WithCancel(ctx)
-								timer := time.AfterFunc(100*time.Millisecond+rand.N(7900*time.Millisecond), hangUp)
-								if waitOrQueue(ctx, requesters[i%2], rule, key) == nil {
-									provider.call(1)
-								}
-								timer.Stop()
-								hangUp()
+					provider := strictProvider(time.Second/10, 1, time.Millisecond)
+					callers := waittest.NewBacklog(s)
+					for range 60 {
+						start := time.Now().Add(rand.N(time.Second / 10))
+						callers.Start(1, func(ctx context.Context, i int) error {
+							time.Sleep(time.Until(start))
+							ctx, hangUp := context.WithCancel(ctx)
+							defer hangUp()
+							defer time.AfterFunc(100*time.Millisecond+rand.N(7900*time.Millisecond), hangUp).Stop()
+							if waitOrQueue(ctx, requesters[i%2], rule, key) == nil {
+								provider.Call(1)
 							}
+							return nil
 						})
 					}
 					time.Sleep(time.Second) // the first call had no turn to wait for, so it wasn't as late
-					provider.mu.Lock()
-					provider.calls = 0
-					provider.mu.Unlock()
+					before := provider.Accepted.Len()
 					time.Sleep(40 * time.Second)
-					provider.check(leastCalls(400, latency))
-					stop()
-					callers.Wait()
+					wantCalls(s, provider, before+leastCalls(400, latency))
 				})
 			})
 		}
@@ -115,36 +96,23 @@ func TestPoolGoesOnThroughADeploy(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
 				s.Net.SetLatency(latency)
 				rule := bucket.MustRule("provider", "2/second burst 1")
-				provider := &strictProvider{t: t, interval: time.Second / 2, burst: 1, jitter: 7 * latency}
-				ctx, stop := context.WithCancel(s.Context())
-				var workers sync.WaitGroup
+				provider := strictProvider(time.Second/2, 1, 7*latency)
 				work := func(r *sim.Replica) {
-					for range 25 {
-						workers.Go(func() {
-							for {
-								if _, err := r.Wait(ctx, rule, "a", 1); err != nil {
-									return
-								}
-								provider.call(1)
-							}
-						})
-					}
+					waittest.NewBacklog(s).Start(25, func(ctx context.Context, _ int) error { return callInTurn(ctx, r, rule, "a", 1, provider) })
 				}
 				for _, r := range s.Replicas {
 					work(r)
 				}
 				time.Sleep(10 * time.Second)
-				provider.check(19)
-				began := time.Now()
+				wantCalls(s, provider, 19)
+				began, before := time.Now(), provider.Accepted.Len()
 				for _, old := range s.Others() {
 					work(s.Join())
 					s.Leave(old)
 					s.Settle()
 				}
 				time.Sleep(time.Until(began.Add(72 * time.Second)))
-				provider.check(leastCalls(144, latency))
-				stop()
-				workers.Wait()
+				wantCalls(s, provider, before+leastCalls(144, latency))
 			})
 		})
 	}
@@ -201,7 +169,7 @@ func TestRandomFaultsGiveNoTurnTwice(t *testing.T) {
 				q.churn(s.Replicas)
 				q.callers.Wait()
 				for _, k := range q.keys {
-					k.provider.check(8)
+					wantCalls(s, k.provider, 8)
 				}
 			})
 		})
@@ -219,7 +187,8 @@ type randomQueues struct {
 type pacedKey struct {
 	rule     *bucket.Rule
 	key      string
-	provider *strictProvider
+	burst    int64
+	provider *waittest.Provider
 }
 
 func newRandomQueues(s *sim.Cluster, seed uint64) *randomQueues {
@@ -229,8 +198,8 @@ func newRandomQueues(s *sim.Cluster, seed uint64) *randomQueues {
 		burst int64
 	}{{"30/minute burst 1", 1}, {"30/minute burst 2", 2}, {"30/minute leaky burst 500", 1}, {"30/minute burst 1; 9999/day fixed", 1}} {
 		for _, key := range keysOf(2) {
-			provider := &strictProvider{t: s.T, interval: 2 * time.Second, burst: tt.burst, jitter: time.Second}
-			q.keys = append(q.keys, pacedKey{bucket.MustRule(fmt.Sprint("provider ", len(q.keys)), tt.limit), key, provider})
+			provider := strictProvider(2*time.Second, tt.burst, time.Second)
+			q.keys = append(q.keys, pacedKey{bucket.MustRule(fmt.Sprint("provider ", len(q.keys)), tt.limit), key, tt.burst, provider})
 		}
 	}
 	return q
@@ -240,13 +209,13 @@ func newRandomQueues(s *sim.Cluster, seed uint64) *randomQueues {
 func (q *randomQueues) churn(replicas []*sim.Replica) {
 	for range 100 {
 		k, r := q.keys[q.random.IntN(len(q.keys))], replicas[q.random.IntN(len(replicas))]
-		tokens := 1 + q.random.Int64N(k.provider.burst)
+		tokens := 1 + q.random.Int64N(k.burst)
 		ctx, hangUp := context.WithCancel(q.Context())
 		q.hangUps = append(q.hangUps, hangUp)
 		q.callers.Go(func() {
 			_, err := r.Wait(ctx, k.rule, k.key, tokens)
 			if err == nil {
-				k.provider.call(tokens)
+				k.provider.Call(tokens)
 			} else if !errors.Is(err, context.Canceled) && !errors.Is(err, bucket.ErrClosed) {
 				q.Errorf("Wait() = %v", err)
 			}
@@ -319,36 +288,28 @@ func TestChangedLimitGivesNoTurnTwice(t *testing.T) {
 		t.Run(change, func(t *testing.T) {
 			sim.RunReplicas(t, 1, func(s *sim.Cluster) {
 				r, rule := s.Replicas[0], bucket.MustRule("provider", "120/minute burst 4; 200/2m burst 6")
-				ctx, stop := context.WithCancel(s.Context())
-				var workers sync.WaitGroup
-				var providers []*strictProvider
+				workers := waittest.NewBacklog(s)
+				var providers []*waittest.Provider
 				for seed, key := range keysOf(20) {
-					provider := &strictProvider{t: t, interval: 600 * time.Millisecond, burst: 6, jitter: time.Millisecond}
+					provider := strictProvider(600*time.Millisecond, 6, time.Millisecond)
 					providers = append(providers, provider)
 					for i := range uint64(20) {
 						random := rand.New(rand.NewPCG(uint64(seed), i))
-						workers.Go(func() {
-							for {
-								time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
-								tokens := 1 + random.Int64N(4)
-								if _, err := r.Wait(ctx, rule, key, tokens); err != nil {
-									return
-								}
-								provider.call(tokens)
-							}
+						workers.Start(1, func(ctx context.Context, _ int) error {
+							time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
+							return callInTurn(ctx, r, rule, key, 1+random.Int64N(4), provider)
 						})
 					}
 				}
 				time.Sleep(40 * time.Second)
 				override := cluster.Override{Rule: "provider", AllKeys: true, Change: change, By: "test", Until: time.Now().Add(8 * time.Second)}
-				if _, err := r.Override(ctx, override); err != nil {
+				if _, err := r.Override(s.Context(), override); err != nil {
 					t.Error(err)
 				}
 				time.Sleep(130 * time.Second)
-				stop()
-				workers.Wait()
+				workers.Stop()
 				for _, provider := range providers {
-					provider.check(50) // 30 come before the change
+					wantCalls(s, provider, 50) // 30 come before the change
 				}
 			})
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -37,15 +38,15 @@ func TestLineSharesTurnsAmongReplicas(t *testing.T) {
 	} {
 		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
-				var groups []*workers
+				var groups []*waittest.Backlog
 				for _, r := range s.Replicas {
 					groups = append(groups, startWorkers(s, r, 6, rule, key, 1))
 				}
 				time.Sleep(time.Minute - time.Second/2)
 				for i, w := range groups {
-					w.stop()
-					if turns := w.turns.Load(); turns < 80 || turns > 130 || w.longestWait > longestWait {
-						s.Errorf("replica %d has %d turns, and waited up to %v; want about 100, and at most %v", i, turns, w.longestWait, longestWait)
+					w.Stop()
+					if turns := w.Len(); turns < 80 || turns > 130 || w.LongestJob() > longestWait {
+						s.Errorf("replica %d has %d turns, and waited up to %v; want about 100, and at most %v", i, turns, w.LongestJob(), longestWait)
 					}
 				}
 			})
@@ -55,7 +56,7 @@ func TestLineSharesTurnsAmongReplicas(t *testing.T) {
 
 func TestSingleCallerBesideTheOwnersBacklog(t *testing.T) {
 	withLine(t, "18/second burst 1; 100 per 20s log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
-		defer startWorkers(s, s.Replicas[0], 20, rule, key, 1).stop()
+		startWorkers(s, s.Replicas[0], 20, rule, key, 1)
 		time.Sleep(10 * time.Second)
 		for range 3 {
 			ctx, cancel := context.WithTimeout(s.Context(), 70*time.Second)
@@ -73,12 +74,11 @@ func TestCallerThatNeverFitsHoldsNobodyUp(t *testing.T) {
 	sim.Long(t)
 	const period = 200 * time.Millisecond
 	withLine(t, "100 per 200ms log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
-		defer keepTaking(s.Replicas[0], rule, key, period/40)()
+		defer keepTaking(s, s.Replicas[0], rule, key, period/40).Stop()
 		time.Sleep(period)
-		defer startWorkers(s, s.Replicas[1], 1, rule.LowPriority(80), key, 1).stop()
+		startWorkers(s, s.Replicas[1], 1, rule.LowPriority(80), key, 1)
 		time.Sleep(time.Second)
 		later := startWorkers(s, s.Replicas[2], 1, rule, key, 1)
-		defer later.stop()
 		time.Sleep(period)
 		if turns := turnsWithin(10*period, later); turns < 540 {
 			s.Errorf("later callers get %d turns in ten periods, want at least 540", turns)
@@ -93,12 +93,10 @@ func TestLargeCostsBesideSmallOnes(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
 				small := startWorkers(s, s.Replicas[0], 10, rule, key, 2)
-				defer small.stop()
 				time.Sleep(time.Second)
 				large := startWorkers(s, s.Replicas[1], 1, rule, key, 60)
-				defer large.stop()
 				time.Sleep(39 * time.Second)
-				if l, m := large.turns.Load(), small.turns.Load(); l < 10 || m < 100 || 60*l+2*m < 1600 {
+				if l, m := large.Len(), small.Len(); l < 10 || m < 100 || 60*l+2*m < 1600 {
 					s.Errorf("%d large and %d small calls in 20 periods, want at least 10 and 100, with 1,600 tokens", l, m)
 				}
 			})
@@ -109,11 +107,10 @@ func TestLargeCostsBesideSmallOnes(t *testing.T) {
 // At low priority under a window, Takes keep a large call out. It must not stop the small ones.
 func TestLargeCallOfLowPriorityStopsNoOther(t *testing.T) {
 	withLine(t, "100/second sliding", func(s *sim.Cluster, rule *bucket.Rule, key string) {
-		defer keepTaking(s.Replicas[0], rule, key, time.Second/30)()
+		defer keepTaking(s, s.Replicas[0], rule, key, time.Second/30).Stop()
 		time.Sleep(2 * time.Second)
-		defer startWorkers(s, s.Replicas[1], 1, rule.LowPriority(20), key, 70).stop()
+		startWorkers(s, s.Replicas[1], 1, rule.LowPriority(20), key, 70)
 		small := startWorkers(s, s.Replicas[2], 3, rule.LowPriority(20), key, 2)
-		defer small.stop()
 		if turns := turnsWithin(5*time.Second, small); turns < 100 {
 			s.Errorf("%d small calls in 5 s, want about 125", turns)
 		}
@@ -133,9 +130,9 @@ func TestSimilarCostsOfLowPriorityShareALine(t *testing.T) {
 				small := startWorkers(s, s.Replicas[1], 5, rule.LowPriority(20), key, costs[0])
 				large := startWorkers(s, s.Replicas[2], 5, rule.LowPriority(20), key, costs[1])
 				time.Sleep(time.Minute)
-				small.stop()
-				large.stop()
-				if m, l := small.turns.Load(), large.turns.Load(); 3*min(m, l) < 2*max(m, l) {
+				small.Stop()
+				large.Stop()
+				if m, l := small.Len(), large.Len(); 3*min(m, l) < 2*max(m, l) {
 					s.Errorf("the costs %v get %d and %d turns, want about as many", costs, m, l)
 				}
 			})
@@ -169,17 +166,12 @@ func TestUnheardCallersHoldNobodyUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withLine(t, "2/second burst 1; policy deny", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 				near := startWorkers(s, s.Replicas[1], 10, rule, key, 1)
-				defer near.stop()
-				ctx, stop := context.WithCancel(s.Context())
-				var far sync.WaitGroup
-				defer far.Wait()
-				defer stop()
-				for range 3 {
-					far.Go(func() {
-						for wait(ctx, s.Replicas[2], rule, key) == nil {
-						}
-					})
-				}
+				waittest.NewBacklog(s).Start(3, func(ctx context.Context, _ int) error {
+					if wait(ctx, s.Replicas[2], rule, key) != nil {
+						return waittest.ErrDone
+					}
+					return nil
+				})
 				time.Sleep(time.Second)
 				s.Replicas[2].Host.SetDelay(300 * time.Millisecond)
 				defer s.Replicas[2].Host.SetDelay(0)
@@ -198,14 +190,13 @@ func TestLateChargesStarveNoWaiter(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
 				w := startWorkers(s, s.Replicas[1], 2, rule, key, 50)
-				defer w.stop()
 				for range 2000 { // twice the limit, for 10 s
 					if d := s.Replicas[2].MustTake(rule, key, tokens); d.Allowed && tokens == 0 {
 						_, _ = s.Replicas[2].Settle(s.Context(), d.Receipt, 1)
 					}
 					time.Sleep(5 * time.Millisecond)
 				}
-				if turns := w.turns.Load(); turns < 18 {
+				if turns := w.Len(); turns < 18 {
 					s.Errorf("%d turns of 50 tokens in 10 s, want about 20", turns)
 				}
 			})
@@ -292,9 +283,9 @@ func TestShortDeadlinesBehindACallerThatNeverFits(t *testing.T) {
 	for _, costs := range [][2]int64{{18, 1}, {15, 8}} {
 		t.Run(fmt.Sprint(costs), func(t *testing.T) {
 			withLine(t, "20 per 200ms log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
-				defer keepTaking(s.Replicas[0], rule, key, 25*time.Millisecond)()
+				defer keepTaking(s, s.Replicas[0], rule, key, 25*time.Millisecond).Stop()
 				time.Sleep(time.Second)
-				defer startWorkers(s, s.Replicas[1], 1, rule, key, costs[0]).stop()
+				startWorkers(s, s.Replicas[1], 1, rule, key, costs[0])
 				var spoiled int64
 				for range 10 { // each burst is a bit more than the log has room for
 					refused := offer(s, int(12/costs[1])+1, 0, 500*time.Millisecond, func(ctx context.Context, r *sim.Replica) error {
@@ -371,14 +362,12 @@ func TestLineReachesTheRateDespiteADistantReplica(t *testing.T) {
 	sim.Long(t)
 	withLine(t, "100/second log", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 		s.Replicas[2].Host.SetDelay(60 * time.Millisecond)
-		var groups []*workers
+		var groups []*waittest.Backlog
 		for _, r := range s.Replicas {
-			w := startWorkers(s, r, 6, rule, key, 1)
-			defer w.stop()
-			groups = append(groups, w)
+			groups = append(groups, startWorkers(s, r, 6, rule, key, 1))
 		}
-		if turns := turnsWithin(time.Minute, groups...); turns < 5550 || groups[2].turns.Load() == 0 {
-			s.Errorf("%d turns in a minute, %d of them on the distant replica; want about 5,750, and some", turns, groups[2].turns.Load())
+		if turns := turnsWithin(time.Minute, groups...); turns < 5550 || groups[2].Len() == 0 {
+			s.Errorf("%d turns in a minute, %d of them on the distant replica; want about 5,750, and some", turns, groups[2].Len())
 		}
 	})
 }
@@ -387,7 +376,6 @@ func TestLineReachesTheRateDespiteACutLink(t *testing.T) {
 	sim.Long(t)
 	withLine(t, "50/second burst 2; low priority 20%", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 		w := startWorkers(s, s.Replicas[1], 6, rule, key, 1)
-		defer w.stop()
 		s.Net.Cut(s.Replicas[0].Host, s.Replicas[1].Host)
 		time.Sleep(5 * time.Second)
 		if turns := turnsWithin(10*time.Second, w); turns < 475 {
@@ -410,7 +398,6 @@ func TestLineSurvivesItsReplicas(t *testing.T) {
 					go func() { _, _ = first.Wait(s.Context(), rule, key, 1) }()
 					time.Sleep(time.Second / 2)
 					w := startWorkers(s, others, 4, rule, key, 1)
-					defer w.stop()
 					time.Sleep(time.Second)
 					ended := time.Now()
 					end(s, victim)

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -66,15 +67,14 @@ type randomWaiters struct {
 }
 
 func (w *randomWaiters) play() {
-	ctx, stop := context.WithCancel(w.Context())
-	var running sync.WaitGroup
+	callers := waittest.NewBacklog(w)
+	defer callers.Stop()
 	for _, p := range w.providers {
 		for range 8 {
 			random := rand.New(rand.NewPCG(w.random.Uint64(), 0))
-			running.Go(func() {
-				for ctx.Err() == nil {
-					w.call(ctx, p, random)
-				}
+			callers.Start(1, func(ctx context.Context, _ int) error {
+				w.call(ctx, p, random)
+				return nil
 			})
 		}
 	}
@@ -92,8 +92,6 @@ func (w *randomWaiters) play() {
 			w.Leave(leaver)
 		}
 	}
-	stop()
-	running.Wait()
 }
 
 func (w *randomWaiters) use(replicas []*sim.Replica) {

@@ -20,11 +20,9 @@ func evenRate(count float64) string { return fmt.Sprint(count, "/second burst 1"
 func TestVersionsOfALimitShareTheLine(t *testing.T) {
 	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
 		lower := startWorkers(s, s.Replicas[0], 4, bucket.MustRule("api", evenRate(20)), "acme", 1)
-		defer lower.stop()
 		higher := startWorkers(s, s.Replicas[1], 4, bucket.MustRule("api", evenRate(25)), "acme", 1)
-		defer higher.stop()
-		if turns := turnsWithin(10*time.Second, lower, higher); turns < 200 || turns > 251 || lower.turns.Load() < 50 {
-			s.Errorf("%d turns in 10 s, %d of them under the lower limit; want 200 to 251, and at least 50", turns, lower.turns.Load())
+		if turns := turnsWithin(10*time.Second, lower, higher); turns < 200 || turns > 251 || lower.Len() < 50 {
+			s.Errorf("%d turns in 10 s, %d of them under the lower limit; want 200 to 251, and at least 50", turns, lower.Len())
 		}
 	})
 }

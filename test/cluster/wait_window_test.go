@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -21,20 +22,15 @@ func TestQueueAcrossMidnightKeepsTheQuota(t *testing.T) {
 		midnight := time.Now().Truncate(bucket.Day).Add(bucket.Day)
 		time.Sleep(time.Until(midnight) - time.Second)
 		var nextDay atomic.Int64
-		var working sync.WaitGroup
-		for range 2000 {
-			working.Go(func() {
-				for {
-					if _, err := r.Wait(s.Context(), rule, "a", 1); err != nil {
-						return // the quota is used up
-					}
-					if !time.Now().Before(midnight) {
-						nextDay.Add(1)
-					}
-				}
-			})
-		}
-		working.Wait()
+		waittest.NewBacklog(s).Start(2000, func(ctx context.Context, _ int) error {
+			if _, err := r.Wait(ctx, rule, "a", 1); err != nil {
+				return waittest.ErrDone // the quota is used up
+			}
+			if !time.Now().Before(midnight) {
+				nextDay.Add(1)
+			}
+			return nil
+		}).Wait()
 		if n := nextDay.Load(); n != 2500 {
 			s.Errorf("%d calls leave on the next day, want 2,500", n)
 		}
@@ -48,7 +44,7 @@ func TestSlowQueueBesideAShortWindow(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			sim.Run(t, func(s *sim.Cluster) {
 				r, rule := s.StartAlone(), bucket.MustRule("api", text)
-				defer keepTaking(r, rule, "a", 100*time.Millisecond)()
+				defer keepTaking(s, r, rule, "a", 100*time.Millisecond).Stop()
 				time.Sleep(70 * time.Second)
 				for timeout, want := range map[time.Duration]error{time.Minute: nil, 2 * time.Second: context.DeadlineExceeded} {
 					ctx, cancel := context.WithTimeout(s.Context(), timeout)

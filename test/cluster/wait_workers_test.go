@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,71 +12,39 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// workers are goroutines of one replica that call Wait in a loop, without a deadline.
-type workers struct {
-	turns atomic.Int64
-	stop  func()
-
-	mu          sync.Mutex
-	longestWait time.Duration // read it after stop
-}
-
-func startWorkers(s *sim.Cluster, r *sim.Replica, count int, rule *bucket.Rule, key string, cost int64) *workers {
-	ctx, cancel := context.WithCancel(s.Context())
-	var running sync.WaitGroup
-	w := &workers{stop: func() {
-		cancel()
-		running.Wait()
-	}}
-	for range count {
-		running.Go(func() {
-			for ctx.Err() == nil {
-				began := time.Now()
-				if _, err := r.Wait(ctx, rule, key, cost); err == nil {
-					w.turns.Add(1)
-				} else if ctx.Err() == nil {
-					s.Errorf("Wait(%v, %q) = %v, want nil", rule, key, err)
-					return
-				}
-				w.mu.Lock()
-				w.longestWait = max(w.longestWait, time.Since(began))
-				w.mu.Unlock()
-				time.Sleep(rand.N(time.Millisecond)) // the work
-			}
-		})
-	}
-	return w
+// startWorkers starts goroutines of one replica that call Wait in a loop, without a deadline.
+func startWorkers(s *sim.Cluster, r *sim.Replica, count int, rule *bucket.Rule, key string, cost int64) *waittest.Backlog {
+	b := waittest.NewBacklog(s)
+	b.Break = time.Millisecond
+	return b.Start(count, func(ctx context.Context, _ int) error {
+		_, err := r.Wait(ctx, rule, key, cost)
+		return err
+	})
 }
 
 // turnsWithin returns the turns that the workers get in the next period.
-func turnsWithin(period time.Duration, groups ...*workers) (turns int64) {
+func turnsWithin(period time.Duration, groups ...*waittest.Backlog) (turns int) {
 	for _, w := range groups {
-		turns -= w.turns.Load()
+		turns -= w.Len()
 	}
 	time.Sleep(period)
 	for _, w := range groups {
-		turns += w.turns.Load()
+		turns += w.Len()
 	}
 	return turns
 }
 
-// keepTaking takes a token at each interval, until stop is called.
-func keepTaking(r *sim.Replica, rule *bucket.Rule, key string, interval time.Duration) (stop func()) {
-	stopped := make(chan struct{})
-	go func() {
-		for {
-			r.MustTake(rule, key, 1)
-			select {
-			case <-stopped:
-				return
-			case <-time.After(interval):
-			}
-		}
-	}()
-	return func() { stopped <- struct{}{} }
+// keepTaking takes a token at each interval. Stop it before the test returns.
+func keepTaking(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, interval time.Duration) *waittest.Backlog {
+	return waittest.NewBacklog(s).Start(1, func(context.Context, int) error {
+		r.MustTake(rule, key, 1)
+		time.Sleep(interval)
+		return nil
+	})
 }
 
 // offer starts calls at equal intervals, on each replica in turn, and waits until all have returned.

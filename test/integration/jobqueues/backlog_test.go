@@ -7,9 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net/http/httptest"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,6 +19,7 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
@@ -81,7 +80,7 @@ func runRiver(t *testing.T, config *river.Config, p *provider, jobs int) {
 	if count("metadata ? 'snoozes'") == 0 {
 		t.Error("no job was postponed, so the backlog is too short")
 	}
-	p.wantEachCallOnce(jobs)
+	p.wantEachCallOnce(t, jobs)
 }
 
 func TestAsynqWorksOffABacklog(t *testing.T) {
@@ -127,27 +126,19 @@ func runAsynq(t *testing.T, tasks int, option asynq.Option) (postponed int64) {
 		}
 		return queue.Completed == tasks
 	})
-	p.wantEachCallOnce(tasks)
+	p.wantEachCallOnce(t, tasks)
 	return putBack.Load()
 }
 
-// provider counts the calls for each path.
+// provider accepts all calls, on a real server.
 type provider struct {
-	t   *testing.T
+	waittest.Provider
 	url string
-
-	mu    sync.Mutex
-	calls map[string]int
 }
 
 func startProvider(t *testing.T, callLength time.Duration) *provider {
-	p := &provider{t: t, calls: map[string]int{}}
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		time.Sleep(callLength)
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.calls[r.URL.Path]++
-	}))
+	p := &provider{Provider: waittest.Provider{Work: callLength}}
+	server := httptest.NewServer(p)
 	t.Cleanup(server.Close)
 	p.url = server.URL
 	return p
@@ -160,17 +151,14 @@ func (p *provider) jobs(count int) (jobs []SyncArgs) {
 	return jobs
 }
 
-func (p *provider) wantEachCallOnce(jobs int) {
-	p.t.Helper()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.calls) != 3*jobs {
-		p.t.Errorf("the provider got %d different calls, want %d", len(p.calls), 3*jobs)
+func (p *provider) wantEachCallOnce(t *testing.T, jobs int) {
+	t.Helper()
+	paths := map[string]bool{}
+	for _, call := range p.Accepted.Calls() {
+		paths[call.Path] = true
 	}
-	for path, count := range p.calls {
-		if count > 1 {
-			p.t.Errorf("the provider got %s %d times, want once", path, count)
-		}
+	if len(paths) != 3*jobs || p.Accepted.Len() != 3*jobs {
+		t.Errorf("the provider got %d calls for %d paths, want one for each of %d", p.Accepted.Len(), len(paths), 3*jobs)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -20,6 +19,7 @@ import (
 	"github.com/openai/openai-go/v3/option"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -29,69 +29,19 @@ import (
 // replica, and its request to the provider.
 const inFlight = 4 * sim.Latency
 
-// provider is an http.RoundTripper that stands for an API. During an outage it refuses all
-// requests.
-type provider struct {
-	from, until time.Time     // the outage
-	work        time.Duration // for an accepted request
-	refuse      func(w http.ResponseWriter, until time.Time)
-	body        string
-
-	mu                   sync.Mutex
-	accepted, refused    []time.Time
-	running, mostRunning int
-}
-
-func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Body != nil {
-		defer r.Body.Close()
-	}
-	time.Sleep(sim.Latency)
-	w := httptest.NewRecorder()
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Date", time.Now().UTC().Format(http.TimeFormat))
-	if p.admit(time.Now()) {
-		time.Sleep(p.work)
-		p.mu.Lock()
-		p.running--
-		p.mu.Unlock()
-		io.WriteString(w, p.body)
-	} else {
-		p.refuse(w, p.until)
-	}
-	time.Sleep(sim.Latency)
-	response := w.Result()
-	response.Request = r
-	return response, nil
-}
-
-func (p *provider) admit(now time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if now.After(p.from) && now.Before(p.until) {
-		p.refused = append(p.refused, now)
-		return false
-	}
-	p.accepted = append(p.accepted, now)
-	p.running++
-	p.mostRunning = max(p.mostRunning, p.running)
-	return true
-}
-
-// check fails the test if a request arrived during the pause, or if two were less than an interval
+// checkPace fails the test if a request arrived during the pause, or if two were less than an interval
 // apart.
-func (p *provider) check(t *testing.T, interval time.Duration) {
+func checkPace(t *testing.T, p *waittest.Provider, interval time.Duration) {
 	t.Helper()
-	if len(p.refused) == 0 || p.accepted[len(p.accepted)-1].Before(p.until) {
-		t.Fatalf("the load doesn't span the outage: %d requests were refused", len(p.refused))
+	accepted, refused := p.Accepted.Calls(), p.Refused.Calls()
+	if len(refused) == 0 || accepted[len(accepted)-1].Time.Before(p.BanUntil) {
+		t.Fatalf("the load doesn't span the ban: %d requests were refused", len(refused))
 	}
-	if late := p.refused[len(p.refused)-1].Sub(p.refused[0]); late > inFlight {
-		t.Errorf("%d requests were refused, the last one %v after the pause began", len(p.refused), late)
+	if late := refused[len(refused)-1].Time.Sub(refused[0].Time); late > inFlight {
+		t.Errorf("%d requests were refused, the last one %v after the pause began", len(refused), late)
 	}
-	for i := 1; i < len(p.accepted); i++ {
-		if gap := p.accepted[i].Sub(p.accepted[i-1]); gap < interval-inFlight {
-			t.Errorf("requests %d and %d were %v apart, want %v", i, i+1, gap, interval)
-		}
+	if most := p.Accepted.MostWithin(interval - inFlight); most > 1 {
+		t.Errorf("%d requests came within %v, want 1", most, interval)
 	}
 }
 
@@ -99,10 +49,10 @@ func (p *provider) check(t *testing.T, interval time.Duration) {
 func TestOpenAI(t *testing.T) {
 	const callers, calls, cost = 8, 5, 700 // for each replica; for each caller; for each call
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		p := &provider{
-			from: time.Now().Add(3 * time.Second), until: time.Now().Add(5 * time.Second), work: 1500 * time.Millisecond,
-			body: fmt.Sprintf(`{"choices": [{"message": {"content": "42"}}], "usage": {"total_tokens": %d}}`, cost),
-			refuse: func(w http.ResponseWriter, until time.Time) {
+		p := &waittest.Provider{
+			Latency: sim.Latency, BanFrom: time.Now().Add(3 * time.Second), BanUntil: time.Now().Add(5 * time.Second), Work: 1500 * time.Millisecond,
+			Body: fmt.Sprintf(`{"choices": [{"message": {"content": "42"}}], "usage": {"total_tokens": %d}}`, cost),
+			Refuse: func(w http.ResponseWriter, until time.Time) {
 				w.Header().Set("Retry-After-Ms", fmt.Sprint(time.Until(until).Milliseconds()+1))
 				w.WriteHeader(http.StatusTooManyRequests)
 				io.WriteString(w, `{"error": {"code": "rate_limit_exceeded"}}`)
@@ -136,9 +86,9 @@ func TestOpenAI(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		p.check(s.T, time.Second/10)
-		if len(p.accepted) != 3*callers*calls || p.mostRunning != 12 {
-			s.Errorf("%d calls were accepted, up to %d at once", len(p.accepted), p.mostRunning)
+		checkPace(s.T, p, time.Second/10)
+		if _, mostRunning := p.Usage(); p.Accepted.Len() != 3*callers*calls || mostRunning != 12 {
+			s.Errorf("%d calls were accepted, up to %d at once", p.Accepted.Len(), mostRunning)
 		}
 		if used := tokens.Capacity() - s.Any().Left(tokens, "api.example.com"); used != 3*callers*calls*cost {
 			s.Errorf("%d tokens were charged, want %d", used, 3*callers*calls*cost)
@@ -149,7 +99,7 @@ func TestOpenAI(t *testing.T) {
 // A call that the provider always refuses is sent as often as the SDK tries, and no more.
 func TestOneLayerOfRetries(t *testing.T) {
 	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		p := &provider{until: time.Now().Add(time.Hour), refuse: func(w http.ResponseWriter, _ time.Time) {
+		p := &waittest.Provider{Latency: sim.Latency, BanUntil: time.Now().Add(time.Hour), Refuse: func(w http.ResponseWriter, _ time.Time) {
 			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusTooManyRequests)
 			io.WriteString(w, `{"error": {}}`)
@@ -157,8 +107,8 @@ func TestOneLayerOfRetries(t *testing.T) {
 		transport := &outgoing.Transport{Limiter: s.Any().Node, Base: p, Rule: bucket.MustRule("requests", "10/second")}
 		client := openai.NewClient(option.WithAPIKey("test"), option.WithMaxRetries(2), option.WithHTTPClient(&http.Client{Transport: transport}))
 		_, err := client.Models.Get(s.Context(), "model")
-		if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != http.StatusTooManyRequests || len(p.refused) != 3 {
-			s.Errorf("Models.Get() = %v after %d refused requests, want status 429 after 3", err, len(p.refused))
+		if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != http.StatusTooManyRequests || p.Refused.Len() != 3 {
+			s.Errorf("Models.Get() = %v after %d refused requests, want status 429 after 3", err, p.Refused.Len())
 		}
 	})
 }
@@ -186,7 +136,7 @@ func TestGitHub(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-				p := &provider{from: time.Now().Add(2 * time.Second), until: time.Now().Add(12 * time.Second), refuse: refuse, body: `{"name": "shoal"}`}
+				p := &waittest.Provider{Latency: sim.Latency, BanFrom: time.Now().Add(2 * time.Second), BanUntil: time.Now().Add(12 * time.Second), Refuse: refuse, Body: `{"name": "shoal"}`}
 				var wg sync.WaitGroup
 				var heard atomic.Int64
 				for _, r := range s.Replicas {
@@ -205,9 +155,9 @@ func TestGitHub(t *testing.T) {
 					}
 				}
 				wg.Wait()
-				p.check(s.T, time.Second/5)
-				if int(heard.Load()) != len(p.refused) || len(p.accepted)+len(p.refused) != 90 {
-					s.Errorf("%d accepted, %d refused, and %d callers heard of a refusal", len(p.accepted), len(p.refused), heard.Load())
+				checkPace(s.T, p, time.Second/5)
+				if int(heard.Load()) != p.Refused.Len() || p.Accepted.Len()+p.Refused.Len() != 90 {
+					s.Errorf("%d accepted, %d refused, and %d callers heard of a refusal", p.Accepted.Len(), p.Refused.Len(), heard.Load())
 				}
 			})
 		})

@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/earlier"
 	"github.com/shoal-dev/shoal/test/processes/replica"
@@ -67,8 +69,6 @@ type workers struct {
 	t        *testing.T
 	lines    []*line
 	replicas atomic.Pointer[[]*process]
-	running  sync.WaitGroup
-	isOver   atomic.Bool
 }
 
 func (w *workers) use(s *service) { w.replicas.Store(new(slices.Collect(maps.Values(s.replicas)))) }
@@ -77,37 +77,34 @@ func (w *workers) anyReplica() *child.Process { return pick(*w.replicas.Load()).
 
 // stop lets each worker finish its call.
 func (w *workers) stop() {
-	w.isOver.Store(true)
-	w.running.Wait()
+	var finishing sync.WaitGroup
+	for _, l := range w.lines {
+		finishing.Go(l.Finish)
+	}
+	finishing.Wait()
 }
 
 // startLine starts the workers of a line, which take turns at the ways to wait.
 func (w *workers) startLine(id Line, ways ...func(Line) error) {
-	l := &line{Line: id}
+	l := &line{id, waittest.NewBacklog(w.t)}
 	w.lines = append(w.lines, l)
-	for i := range workersOfALine {
-		w.running.Go(func() {
-			for !w.isOver.Load() {
-				began := time.Now()
-				if err := ways[i%len(ways)](id); err != nil {
-					w.t.Errorf("%v: a call has failed after %v: %v", l, time.Since(began), err)
-					return
-				}
-				l.addCall(began)
-			}
-		})
-	}
+	l.Start(workersOfALine, func(_ context.Context, i int) error {
+		if err := ways[i%len(ways)](id); err != nil {
+			return fmt.Errorf("%v: %w", l, err)
+		}
+		return nil
+	})
 }
 
 // awaitCalls waits until each line has had a turn for each worker.
 func (w *workers) awaitCalls() {
 	before := map[*line]int{}
 	for _, l := range w.lines {
-		before[l] = l.count()
+		before[l] = l.Len()
 	}
 	must(w.t, replica.Await(func([]replica.State) error {
 		for _, l := range w.lines {
-			if calls := l.count() - before[l]; calls < workersOfALine {
+			if calls := l.Len() - before[l]; calls < workersOfALine {
 				return fmt.Errorf("%v: the workers have made %d further calls, want %d", l, calls, workersOfALine)
 			}
 		}
@@ -196,29 +193,13 @@ func (w *workers) postWait(l Line, fields map[string]any) (r waitReply) {
 	return r
 }
 
-// A line records the calls of one key.
+// A line has the workers of one key.
 type line struct {
 	Line
-
-	mu          sync.Mutex
-	calls       []time.Time
-	longestWait time.Duration
+	*waittest.Backlog
 }
 
 func (l *line) String() string { return providers[l.Provider].Name() + ", " + l.Key }
-
-func (l *line) addCall(began time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.calls = append(l.calls, time.Now())
-	l.longestWait = max(l.longestWait, time.Since(began))
-}
-
-func (l *line) count() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.calls)
-}
 
 // mostCalls returns how many calls the rule's first limit lets pass from one time to another.
 func (l *line) mostCalls(from, to time.Time) int64 {
@@ -232,12 +213,13 @@ func (l *line) mostCalls(from, to time.Time) int64 {
 
 // checkRate checks the calls between any two.
 func (l *line) checkRate(t *testing.T) {
-	first, last := l.calls[0], l.calls[len(l.calls)-1]
-	t.Logf("%v: %d calls of at most %d; the longest wait is %v", l, len(l.calls), l.mostCalls(first, last), l.longestWait.Round(100*time.Millisecond))
-	for i, to := range l.calls {
-		for j, from := range l.calls[:i] {
-			if got, want := int64(i-j+1), l.mostCalls(from.Add(-reportDelay), to); got > want {
-				t.Errorf("%v: %d calls from %v to %v after the first, want at most %d", l, got, from.Sub(first), to.Sub(first), want)
+	calls := l.Calls()
+	first, last := calls[0].Time, calls[len(calls)-1].Time
+	t.Logf("%v: %d calls of at most %d; the longest wait is %v", l, l.Len(), l.mostCalls(first, last), l.LongestJob().Round(100*time.Millisecond))
+	for i, to := range calls {
+		for j, from := range calls[:i] {
+			if got, want := int64(i-j+1), l.mostCalls(from.Time.Add(-reportDelay), to.Time); got > want {
+				t.Errorf("%v: %d calls from %v to %v after the first, want at most %d", l, got, from.Time.Sub(first), to.Time.Sub(first), want)
 				return
 			}
 		}
@@ -248,7 +230,7 @@ func (l *line) checkRate(t *testing.T) {
 func (l *line) checkCharges(t *testing.T, p *process) {
 	usage, err := p.post("/usage", map[string]any{"rule": providers[l.Provider].Name(), "key": l.Key})
 	must(t, err)
-	used, calls := usage.Limits[1].Used, int64(len(l.calls))
+	used, calls := usage.Limits[1].Used, int64(l.Len())
 	t.Logf("%v: %d charges", l, used)
 	if used < calls {
 		t.Errorf("%v: %d calls have used %d of the quota, want at least as much", l, calls, used)
