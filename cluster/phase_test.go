@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -132,6 +133,9 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 			continue
 		}
 		for j, limits := range slices.Repeat([]string{"100/hour", "100/hour; slack 10", "2 concurrent"}, 3) {
+			if strings.HasSuffix(name, "Quota") {
+				limits = strings.Replace(limits, "hour", "day calendar", 1)
+			}
 			rule, key := bucket.MustRule(fmt.Sprint(name, j), limits), fmt.Sprint(j)
 			calls = append(calls, func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -148,7 +152,7 @@ func allMethods(t *testing.T, n *Node) (calls []func()) {
 				if name == "RenewLease" || name == "ReleaseLease" {
 					lease, _, _ = n.AcquireLease(ctx, rule, key, time.Minute)
 				}
-				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, receipt, lease,
+				args := arguments(t, method.Type(), ctx, rule, key, int64(1), time.Minute, time.Now(), receipt, lease,
 					Override{Rule: rule.Name(), AllKeys: true, Change: "mode shadow", Until: time.Now().Add(time.Hour), By: "alice"},
 					[]bucket.Charge{{Rule: rule, Key: key, Tokens: 1}})
 				for _, result := range method.Call(args) {
@@ -180,7 +184,7 @@ func arguments(t *testing.T, function reflect.Type, values ...any) (args []refle
 
 // checkError fails the test for an error that neither the phase nor the arguments explain.
 func checkError(t *testing.T, method string, err error) {
-	expected := []error{nil, bucket.ErrClosed, bucket.ErrNoOwner, bucket.ErrNotRateLimit, bucket.ErrNotConcurrencyLimit, bucket.ErrBadReceipt, ErrBadLease, ErrUnknownOverride}
+	expected := []error{nil, bucket.ErrClosed, bucket.ErrNoOwner, bucket.ErrNotRateLimit, bucket.ErrNotConcurrencyLimit, bucket.ErrBadReceipt, ErrBadLease, ErrUnknownOverride, ErrNoQuota}
 	if !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		t.Errorf("%s() = %v, want one of %v", method, err, expected)
 	}
