@@ -54,12 +54,14 @@ func TestStandbyIsFoundAfterManyJoins(t *testing.T) {
 		keys := keysOf(2400)
 		bar(s, keys)
 		s.Crash(s.Replicas[3])
+		// A newcomer knows no earlier standbys, so it may let a key pass during the failover. Whether
+		// one is ready by then depends on the gossip.
+		requesters := s.Ready()
 		var passed atomic.Int64
 		var requests sync.WaitGroup
 		for fresh := range slices.Chunk(keys, 200) { // no requester has seen a denial of these
 			s.Start(1)
 			time.Sleep(200 * time.Millisecond)
-			requesters := s.Ready()
 			for _, key := range fresh {
 				requester := requesters[s.Random.IntN(len(requesters))]
 				requests.Go(func() {
