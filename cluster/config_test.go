@@ -341,8 +341,11 @@ func TestZeroConfigOpensNoSocket(t *testing.T) {
 }
 
 // start starts a node, and closes the node at the end of the test.
-func start(t *testing.T, c Config) *Node {
+func start(t testing.TB, c Config) *Node {
 	t.Helper()
+	if c.Log == nil { // the default logger would bury the failures of other tests
+		c.Log = slog.New(warningsOnly{slog.NewTextHandler(t.Output(), nil)})
+	}
 	n, err := Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

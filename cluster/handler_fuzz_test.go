@@ -11,11 +11,7 @@ import (
 // must go on without a panic.
 func FuzzCalls(f *testing.F) {
 	rule := bucket.MustRule("api", "10/hour")
-	n, err := Start(f.Context(), Config{Bind: "127.0.0.1:0"})
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer n.Close()
+	n := start(f, Config{Bind: "127.0.0.1:0"})
 	withoutOverrides := func() *Node { // Start would take too long for each input
 		fresh := &Node{config: n.config, life: n.life, members: n.members, ownership: n.ownership}
 		fresh.digestKey.Store(n.digestKey.Load())

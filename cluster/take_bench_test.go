@@ -11,11 +11,7 @@ import (
 // BenchmarkLocal is for profiles of decisions on one node. test/bench/breadth compares them with
 // other limiters.
 func BenchmarkLocal(b *testing.B) {
-	n, err := Start(b.Context(), Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer n.Close()
+	n := start(b, Config{})
 	ctx := b.Context()
 	var oneKey, ownKeys []bucket.Charge
 	for i := range 10 {
@@ -43,11 +39,7 @@ func BenchmarkLocal(b *testing.B) {
 // BenchmarkSettle takes an estimate, and settles it, from as many goroutines as -cpu says. The rows
 // without Settle show what to subtract.
 func BenchmarkSettle(b *testing.B) {
-	n, err := Start(b.Context(), Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer n.Close()
+	n := start(b, Config{})
 	ctx, rule := b.Context(), bucket.MustRule("api", "1000000000000/day fixed")
 	for _, name := range []string{"Take", "Take and Settle"} {
 		b.Run(name, func(b *testing.B) {

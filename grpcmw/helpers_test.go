@@ -23,6 +23,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // fake is a Limiter with a fixed decision that records its calls of Take and Wait. The other
@@ -71,19 +72,7 @@ var allowed = bucket.Decision{Allowed: true, Limit: bucket.Limit{Count: 10, Per:
 var everybody = grpcmw.Const("everybody")
 
 // newNode starts a standalone node for one test. In a synctest bubble the node has simulated time.
-func newNode(t *testing.T) *cluster.Node {
-	t.Helper()
-	node, err := cluster.Start(context.Background(), cluster.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return node
-}
+func newNode(t *testing.T) *cluster.Node { return setup.Node(t, cluster.Config{}) }
 
 // newLimit returns a Limits with one rule.
 func newLimit(l bucket.Limiter, rule *bucket.Rule, key grpcmw.Key, opts ...grpcmw.Option) *grpcmw.Limits {

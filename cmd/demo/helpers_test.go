@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/atlas"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // closedAddress refuses connections. A freed port might not, because another test can take it.
@@ -58,11 +59,7 @@ func (b *balancer) url() string { return "http://" + b.server.address() }
 // newStandalone returns a standalone replica and its routes.
 func newStandalone(t testing.TB) (*cluster.Node, http.Handler) {
 	t.Helper()
-	node, err := cluster.Start(context.Background(), cluster.Config{Name: "standalone"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = node.Close() })
+	node := setup.Node(t, cluster.Config{Name: "standalone"})
 	return node, newRoutes(node, httpmw.ClientIP(), node.Ready, atlas.Embedded, slog.New(slog.DiscardHandler))
 }
 

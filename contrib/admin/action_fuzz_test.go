@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/credential"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // FuzzForms posts any body to each action. The response is JSON, or the page for the answer to a
@@ -22,11 +23,7 @@ func FuzzForms(f *testing.F) {
 	f.Add("rule=login&count:2/hour=9223372036854775807&burst:2/hour=1&limit=5/day&until=1h")
 	f.Add("confirmed=a.b.c.d&asked=0001-01-01T00:00:00Z&all=rules&lookup=%25&id=1")
 	f.Add("rule=&mode=off&%")
-	node, err := cluster.Start(f.Context(), cluster.Config{}) // too slow for each input
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer node.Close()
+	node := setup.Node(f, cluster.Config{}) // too slow for each input
 	rules := []*bucket.Rule{bucket.MustRule("login", "2/hour; 100/day"), bucket.MustRule("slots", "2 concurrent")}
 	handler, err := admin.New(node, admin.Options{
 		Rules: func() []*bucket.Rule { return rules }, Password: credential.New(password), Log: slog.New(slog.DiscardHandler),

@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -29,11 +30,7 @@ type largeService struct {
 }
 
 func newLargeService(tb testing.TB, nameFormat string, n int) *largeService {
-	node, err := cluster.Start(tb.Context(), cluster.Config{TopKeys: 10})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { _ = node.Close() })
+	node := setup.Node(tb, cluster.Config{TopKeys: 10})
 	s := &largeService{}
 	for i := range n {
 		s.rules = append(s.rules, bucket.MustRule(fmt.Sprintf(nameFormat, i), "100/minute; quota = 1000/month calendar"))
@@ -50,12 +47,13 @@ func newLargeService(tb testing.TB, nameFormat string, n int) *largeService {
 	if _, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(s.rules...), NoToken: true}); err != nil {
 		tb.Fatal(err)
 	}
-	s.handler, err = admin.New(node, admin.Options{
+	handler, err := admin.New(node, admin.Options{
 		Rules: func() []*bucket.Rule { return s.rules }, Authorize: func(*http.Request) bool { return true }, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		tb.Fatal(err)
 	}
+	s.handler = handler
 	return s
 }
 

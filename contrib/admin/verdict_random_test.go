@@ -3,7 +3,6 @@ package admin_test
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net/url"
 	"regexp"
@@ -18,6 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/ownlimit"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -35,11 +35,7 @@ func TestRandomVerdicts(t *testing.T) {
 		// Days of gossip would take too long, so these have one replica.
 		t.Run(fmt.Sprint("idle days, seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				node, err := cluster.Start(t.Context(), cluster.Config{Log: slog.New(slog.DiscardHandler)})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer node.Close()
+				node := setup.Node(t, cluster.Config{})
 				newTenantWorld(t, seed, node).run(100)
 			})
 		})

@@ -1,7 +1,7 @@
 package envoyrls_test
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // request returns a request for a text such as "key=value key=value, key=value", with a comma
@@ -48,16 +49,11 @@ func text(response *rls.RateLimitResponse, err error) string {
 }
 
 // newNode starts a standalone node for one test.
-func newNode(t *testing.T) *cluster.Node {
-	t.Helper()
-	node, err := cluster.Start(context.Background(), cluster.Config{})
-	ok(t, err)
-	t.Cleanup(func() { ok(t, node.Close()) })
-	return node
-}
+func newNode(t *testing.T) *cluster.Node { return setup.Node(t, cluster.Config{}) }
 
 func service(t *testing.T, l bucket.Limiter, source envoyrls.Source, options envoyrls.Options) *envoyrls.Service {
 	t.Helper()
+	options.Log = cmp.Or(options.Log, setup.Log(t))
 	s, err := envoyrls.New(l, source, options)
 	ok(t, err)
 	return s

@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -60,6 +61,7 @@ func start(t *testing.T, host, envoy *simnet.Host, source envoyrls.Source) *repl
 		Seeds:    []string{"10.0.0.1:7946"},
 		Insecure: true, // an in-memory network needs no secret
 		Network:  host,
+		Log:      setup.Log(t),
 	})
 	ok(t, err)
 	r := &replica{Node: node, host: host, server: grpc.NewServer()}

@@ -25,37 +25,29 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/gatewaymw"
 	"github.com/shoal-dev/shoal/grpcmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // startGateway returns a gateway to a server that allows each client two calls. It has the routes
 // /healthz, which an option adds, and /check, which does what generated code does.
 func startGateway(t *testing.T, options ...runtime.ServeMuxOption) *runtime.ServeMux {
-	node, err := cluster.Start(t.Context(), cluster.Config{})
-	must(t, err)
-	t.Cleanup(func() { node.Close() })
+	node := setup.Node(t, cluster.Config{})
 	byAddress := grpcmw.ClientIP(netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("192.0.2.1/32"))
 	server := grpc.NewServer(grpc.UnaryInterceptor(grpcmw.New(node, byAddress).Rule("api", "2/hour").Unary()))
 	healthgrpc.RegisterHealthServer(server, health.NewServer())
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	setup.Must(t, err)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
 	conn, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 
 	client := healthgrpc.NewHealthClient(conn)
 	mux := gatewaymw.NewServeMux(append([]runtime.ServeMuxOption{runtime.WithHealthzEndpoint(client)}, options...)...)
-	must(t, mux.HandlePath("GET", "/check", func(w http.ResponseWriter, r *http.Request, _ map[string]string) {
+	setup.Must(t, mux.HandlePath("GET", "/check", func(w http.ResponseWriter, r *http.Request, _ map[string]string) {
 		ctx, err := runtime.AnnotateContext(r.Context(), mux, r, healthgrpc.Health_Check_FullMethodName)
-		must(t, err)
+		setup.Must(t, err)
 		var md runtime.ServerMetadata
 		response, err := client.Check(ctx, &healthgrpc.HealthCheckRequest{Service: r.FormValue("service")}, grpc.Header(&md.HeaderMD), grpc.Trailer(&md.TrailerMD))
 		ctx = runtime.NewServerMetadataContext(ctx, md)
@@ -98,11 +90,9 @@ func TestNoByteHidesTheAddress(t *testing.T) {
 // other tests show the remedy that does.
 func TestWarningOverBufconn(t *testing.T) {
 	for _, trustUnix := range []bool{false, true} {
-		node, err := cluster.Start(t.Context(), cluster.Config{})
-		must(t, err)
-		defer node.Close()
+		node := setup.Node(t, cluster.Config{})
 		byAddress, err := grpcmw.NewAddress(grpcmw.AddressConfig{TrustUnix: trustUnix})
-		must(t, err)
+		setup.Must(t, err)
 		var log strings.Builder
 		limits := grpcmw.New(node, byAddress, grpcmw.Log(slog.New(slog.NewTextHandler(&log, nil)))).Rule("api", "2/hour")
 		listener, server := bufconn.Listen(1<<16), grpc.NewServer(grpc.UnaryInterceptor(limits.Unary()), grpc.WaitForHandlers(true))
@@ -110,7 +100,7 @@ func TestWarningOverBufconn(t *testing.T) {
 		go server.Serve(listener)
 		conn, err := grpc.NewClient("passthrough:///memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
-		must(t, err)
+		setup.Must(t, err)
 		defer conn.Close()
 
 		code := get(gatewaymw.NewServeMux(runtime.WithHealthzEndpoint(healthgrpc.NewHealthClient(conn))), "/healthz", "203.0.113.7").Code

@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -49,11 +50,7 @@ func TestLimitFollowsAReloadedRule(t *testing.T) {
 func TestOwnLimitsTakeBoundedMemory(t *testing.T) {
 	size.Long(t)
 	const callsToFill, maxGrowth = 20_000, 2 << 20
-	node, err := cluster.Start(t.Context(), cluster.Config{MaxMemory: 8 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := setup.Node(t, cluster.Config{MaxMemory: 8 << 20})
 	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(bucket.MustRule("api", "10/day")), Token: credential.New(token)})
 	if err != nil {
 		t.Fatal(err)

@@ -12,19 +12,13 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/otel"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // secretKey must appear in no metric and no span.
 const secretKey = "alice@example.org"
 
-func node(t *testing.T, name string) *cluster.Node {
-	n, err := cluster.Start(t.Context(), cluster.Config{Name: name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = n.Close() })
-	return n
-}
+func node(t *testing.T, name string) *cluster.Node { return setup.Node(t, cluster.Config{Name: name}) }
 
 // collect returns every point as name{attributes} unit value.
 func collect(t *testing.T, reader *metric.ManualReader) string {

@@ -15,15 +15,11 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/prom"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func standalone(t *testing.T, name string) *cluster.Node {
-	n, err := cluster.Start(t.Context(), cluster.Config{Name: name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = n.Close() })
-	return n
+	return setup.Node(t, cluster.Config{Name: name})
 }
 
 func scrape(t *testing.T, r *prometheus.Registry) string {

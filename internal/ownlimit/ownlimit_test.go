@@ -9,15 +9,12 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/ownlimit"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func withNode(t *testing.T, test func(t *testing.T, node *cluster.Node)) {
 	synctest.Test(t, func(t *testing.T) {
-		node, err := cluster.Start(t.Context(), cluster.Config{TopKeys: 1})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := setup.Node(t, cluster.Config{TopKeys: 1})
 		test(t, node)
 	})
 }

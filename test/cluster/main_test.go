@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -19,11 +20,4 @@ func alone(t *testing.T, f func(s *sim.Cluster, n *cluster.Node)) {
 	sim.Run(t, func(s *sim.Cluster) { f(s, startStandalone(s)) })
 }
 
-func startStandalone(s *sim.Cluster) *cluster.Node {
-	n, err := cluster.Start(s.Context(), cluster.Config{})
-	if err != nil {
-		s.Fatal(err)
-	}
-	s.Cleanup(func() { n.Close() })
-	return n
-}
+func startStandalone(s *sim.Cluster) *cluster.Node { return setup.Node(s, cluster.Config{}) }

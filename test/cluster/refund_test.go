@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -52,11 +53,7 @@ func TestRefundsOfLongRequests(t *testing.T) {
 // A service charges only failed logins. The first charge and refund happen at the replica's time 0.
 func TestRefundInTheFirstNanosecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node, err := cluster.Start(t.Context(), cluster.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := setup.Node(t, cluster.Config{})
 		failures := httpmw.New(node, httpmw.ClientIP()).Rule("login", "2/minute", httpmw.OnlyStatus(http.StatusUnauthorized))
 		login := failures.Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) }))
 		for range 3 {

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/cmd/demo/atlas"
 	"github.com/shoal-dev/shoal/cmd/demo/tutorials"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func ExampleTutorial() {
@@ -43,11 +44,7 @@ func ExampleTutorial() {
 // The file transcripts_test.go compares each service with its tutorial, on three replicas.
 func newServices(t *testing.T, list tutorials.List) func(target, user string) *httptest.ResponseRecorder {
 	t.Helper()
-	node, err := cluster.Start(t.Context(), cluster.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = node.Close() })
+	node := setup.Node(t, cluster.Config{})
 	h := tutorials.New(node, httpmw.ClientIP(), list, slog.New(slog.DiscardHandler))
 	return func(target, user string) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("GET", target, nil)

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
@@ -29,7 +30,7 @@ type service struct {
 
 func buildSidecar(t *testing.T) service {
 	path, rules := program.BuildSidecar(t), filepath.Join(t.TempDir(), "rules.yaml")
-	must(t, os.WriteFile(rules, []byte("rules: {api: "+quota+"}"), 0o644))
+	setup.Must(t, os.WriteFile(rules, []byte("rules: {api: "+quota+"}"), 0o644))
 	return service{
 		command: func(api, spare string) (*exec.Cmd, string) {
 			return exec.Command(path, "-rules", rules, "-no-token", "-listen", api, "-ops", spare), spare
@@ -79,7 +80,7 @@ func startCluster(t *testing.T, s service) (a, b, c *replica) {
 
 func (r *replica) start() {
 	reader, writer, err := os.Pipe()
-	must(r.t, err)
+	setup.Must(r.t, err)
 	defer writer.Close()
 	r.t.Cleanup(func() { reader.Close() })
 	go io.Copy(io.Discard, reader) // until the reader is closed
@@ -92,7 +93,7 @@ func (r *replica) start() {
 }
 
 // closeLog leaves the replica's output without a reader, so that its next write raises SIGPIPE.
-func (r *replica) closeLog() { must(r.t, r.log.Close()) }
+func (r *replica) closeLog() { setup.Must(r.t, r.log.Close()) }
 
 // awaitCluster waits until all replicas are ready, and know each other.
 func awaitCluster(replicas ...*replica) {
@@ -118,18 +119,11 @@ func (r *replica) askForAll(want int) {
 	statuses := map[int]int{}
 	for customer := range customers {
 		response, err := r.service.take(r.api, customer)
-		must(r.t, err)
+		setup.Must(r.t, err)
 		response.Body.Close()
 		statuses[response.StatusCode]++
 	}
 	if statuses[want] != customers {
 		r.t.Fatalf("status counts = %v, want only %d", statuses, want)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

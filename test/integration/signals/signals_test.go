@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -92,9 +93,9 @@ func testSignals(t *testing.T, s service) {
 // The whole demo has no counts to hand over, so "demo | head" must not leave it running.
 func TestDemoEndsWithItsReader(t *testing.T) {
 	reader, writer, err := os.Pipe()
-	must(t, err)
+	setup.Must(t, err)
 	defer writer.Close()
-	must(t, reader.Close())
+	setup.Must(t, reader.Close())
 	demo := exec.Command(program.BuildDemo(t), "-listen", "127.0.0.1:0", "-replicas", "1")
 	demo.Stdout = writer
 	wantKilledBy(t, program.Start(t, demo), syscall.SIGPIPE)

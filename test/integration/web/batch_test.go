@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // batchRouters return a router with the routes /batch and /api/login, which meets the limit twice.
@@ -56,11 +57,7 @@ func TestSubrequestsOfABatchBehindRouters(t *testing.T) {
 			"an exempt batch": {httpmw.SkipIf(func(r *http.Request) bool { return r.URL.Path == "/batch" }), 10},
 		} {
 			t.Run(name+", "+option, func(t *testing.T) {
-				node, err := cluster.Start(t.Context(), cluster.Config{})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer node.Close()
+				node := setup.Node(t, cluster.Config{})
 				limits := httpmw.New(node, httpmw.ClientIP(), httpmw.Log(slog.New(slog.DiscardHandler))).Rule("api", "10/day", tt.option)
 
 				var router http.Handler

@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/fibermw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/web/fiber2"
 )
@@ -40,11 +41,7 @@ func TestFiberBehindHAProxy(t *testing.T) {
 		},
 	} {
 		t.Run(version, func(t *testing.T) {
-			node, err := cluster.Start(t.Context(), cluster.Config{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer node.Close()
+			node := setup.Node(t, cluster.Config{})
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // fakeCluster has standalone replicas, and records the commands.
@@ -28,11 +29,7 @@ type fakeCluster struct {
 func newFakeCluster(t *testing.T, n int) *fakeCluster {
 	c := &fakeCluster{}
 	for i := range n {
-		node, err := cluster.Start(t.Context(), cluster.Config{Name: fmt.Sprintf("replica-%d", i+1)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = node.Close() })
+		node := setup.Node(t, cluster.Config{Name: fmt.Sprintf("replica-%d", i+1)})
 		c.replicas = append(c.replicas, Replica{Node: node, Number: i + 1, Zone: []string{"zone-a", "zone-b"}[i%2], Killed: func() bool { return false }})
 	}
 	return c

@@ -20,6 +20,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/testutil/loadtest"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // server is an HTTP server with a limit, without sockets. An answer takes a millisecond.
@@ -35,11 +36,7 @@ type server struct {
 }
 
 func newServer(t *testing.T, limits string) *server {
-	node, err := cluster.Start(t.Context(), cluster.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = node.Close() })
+	node := setup.Node(t, cluster.Config{})
 	return &server{rule: bucket.MustRule("load", limits), node: node, urls: map[string]int{}}
 }
 
