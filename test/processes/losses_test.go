@@ -1,24 +1,19 @@
 //go:build nightly
 
-// Package losses checks on real processes that no count is lost when many replicas end or start at
-// once.
-package losses
+// These tests check that no count is lost when many replicas end or start at once.
+
+package processes
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
-
-func TestMain(m *testing.M) {
-	child.Main(new(replica.Server))
-	os.Exit(m.Run())
-}
 
 // keys has some keys in nearly every partition.
 var keys = replica.Keys{Limit: "100/month fixed", Count: 20_000}
@@ -38,22 +33,15 @@ func newCluster(t *testing.T, zones ...string) *testCluster {
 	for i, zone := range zones {
 		config := replica.Config{Name: fmt.Sprint("replica-", i), Zone: zone, Seeds: c.seeds, LogLevel: replica.Quiet}
 		p, address, err := replica.Start(t.Context(), config, child.Options{})
-		c.check(err)
+		setup.Must(c, err)
 		t.Cleanup(p.Kill)
 		c.running, c.seeds = append(c.running, p), append(c.seeds, address)
 	}
-	c.check(replica.Await(replica.Settled, c.running...))
+	setup.Must(c, replica.Await(replica.Settled, c.running...))
 	var err error
 	c.ledger, err = replica.ChargeAll(keys, 60, c.running...)
-	c.check(err)
+	setup.Must(c, err)
 	return c
-}
-
-func (c *testCluster) check(err error) {
-	c.Helper()
-	if err != nil {
-		c.Fatal(err)
-	}
 }
 
 // wantCounts waits for the running replicas, and compares the counts with the table of promises. No
@@ -61,10 +49,10 @@ func (c *testCluster) check(err error) {
 func (c *testCluster) wantCounts(s promise.Situation) {
 	c.Helper()
 	began := time.Now()
-	c.check(replica.Await(replica.Settled, c.running...))
+	setup.Must(c, replica.Await(replica.Settled, c.running...))
 	c.Logf("%d replicas have settled after %v", len(c.running), time.Since(began).Round(time.Millisecond))
 	later, err := replica.ReadLedger(c.running[0], keys)
-	c.check(err)
+	setup.Must(c, err)
 	if n := c.ledger.Forgotten(later, s.Forgotten(promise.Facts{Uncopied: 0})); n > 0 {
 		c.Errorf("%d of %d keys have forgotten charges", n, keys.Count)
 	}
@@ -73,7 +61,7 @@ func (c *testCluster) wantCounts(s promise.Situation) {
 func TestZoneIsKilled(t *testing.T) {
 	c := newCluster(t, "a", "a", "a", "b", "b", "b", "c", "c", "c")
 	for _, p := range c.running[:3] {
-		c.check(p.Command.Process.Kill())
+		setup.Must(c, p.Command.Process.Kill())
 	}
 	c.running = c.running[3:]
 	c.wantCounts(promise.Crash)
@@ -85,14 +73,14 @@ func TestThirtyStartAtOnce(t *testing.T) {
 	var joiners []*child.Process
 	for i := range 30 {
 		p, err := child.Start(t.Context(), fmt.Sprint("joiner-", i))
-		c.check(err)
+		setup.Must(c, err)
 		t.Cleanup(p.Kill)
 		joiners = append(joiners, p)
 	}
 	_, err := child.CallAll[replica.Config, string](joiners, "Start", func(i int) replica.Config {
 		return replica.Config{Name: joiners[i].Name, Seeds: c.seeds, LogLevel: replica.Quiet}
 	})
-	c.check(err)
+	setup.Must(c, err)
 	c.running = append(c.running, joiners...)
 	c.wantCounts(promise.SilentOwner)
 }

@@ -1,11 +1,8 @@
 //go:build !race
 
-// Package memory checks that a flooded node with the default MaxMemory fits a pod of 512Mi. The
-// test has a package of its own, because it measures the whole process.
-package memory
+package processes
 
 import (
-	"log/slog"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -14,9 +11,12 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
+// A flooded node with the default MaxMemory fits a pod of 512Mi. The test measures the whole process,
+// so the other tests of this package keep their replicas in child processes.
 func TestFloodFitsAPod(t *testing.T) {
 	size.Long(t)
 	const mebibyte = 1 << 20
@@ -25,11 +25,7 @@ func TestFloodFitsAPod(t *testing.T) {
 	for i := 0; i < len(service); i += 4096 {
 		service[i] = 1
 	}
-	node, err := cluster.Start(t.Context(), cluster.Config{Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := setup.Node(t, cluster.Config{})
 	take := func(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
 		d, err := node.Take(t.Context(), rule, key, tokens)
 		if err != nil {

@@ -1,6 +1,4 @@
-// Package timezone checks replicas with different time zone databases. All nodes of one process
-// have the same.
-package timezone
+package processes
 
 import (
 	"bytes"
@@ -13,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
@@ -50,49 +49,44 @@ func databaseWith(t *testing.T, zone string) string {
 }
 
 // One key has a time zone that its standby lacks, and the owner is killed. No other key is lost.
+// The test needs processes, because all nodes of one process have the same time zone database.
 func TestStandbyLacksATimeZone(t *testing.T) {
 	size.Long(t)
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	owner, address, err := replica.Start(t.Context(), replica.Config{Name: "owner", LogLevel: replica.Quiet},
 		child.Options{Env: []string{"ZONEINFO=" + databaseWith(t, "Atlantis")}})
-	check(err)
+	setup.Must(t, err)
 	t.Cleanup(owner.Kill)
 	var log bytes.Buffer
 	standby, _, err := replica.Start(t.Context(), replica.Config{Name: "standby", Seeds: []string{address}, LogLevel: slog.LevelWarn},
 		child.Options{Stderr: &log})
-	check(err)
+	setup.Must(t, err)
 	t.Cleanup(standby.Kill)
-	check(replica.Await(replica.Settled, owner, standby))
+	setup.Must(t, replica.Await(replica.Settled, owner, standby))
 
-	check(child.Do(owner, "ChargeOwnKey", "10/year calendar in Atlantis"))
+	setup.Must(t, child.Do(owner, "ChargeOwnKey", "10/year calendar in Atlantis"))
 	others := replica.Keys{Limit: "100/month fixed", Count: 2000}
 	before, err := replica.ChargeAll(others, 60, owner, standby)
-	check(err)
-	check(replica.Await(func(states []replica.State) error {
+	setup.Must(t, err)
+	setup.Must(t, replica.Await(func(states []replica.State) error {
 		if n := states[0].Buckets.Buckets; n < others.Count {
 			return fmt.Errorf("the standby has only %d of %d buckets", n, others.Count)
 		}
 		return nil
 	}, standby))
 	owner.Kill()
-	check(replica.Await(replica.Settled, standby))
+	setup.Must(t, replica.Await(replica.Settled, standby))
 
 	after, err := replica.ReadLedger(standby, others)
-	check(err)
+	setup.Must(t, err)
 	if n := before.Forgotten(after, 0); n > 0 {
 		t.Errorf("%d of %d other keys have forgotten charges", n, others.Count)
 	}
 	states, err := replica.States(standby)
-	check(err)
+	setup.Must(t, err)
 	if m := states[0].Metrics; m.UnreadableItems == 0 || m.LostPartitions > 0 {
 		t.Errorf("%d unreadable items and %d lost partitions, want some and none", m.UnreadableItems, m.LostPartitions)
 	}
-	check(replica.Leave(standby)) // now the log is complete
+	setup.Must(t, replica.Leave(standby)) // now the log is complete
 	if !strings.Contains(log.String(), "unknown time zone Atlantis") {
 		t.Errorf("the log doesn't name the time zone:\n%s", &log)
 	}
