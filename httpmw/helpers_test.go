@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 var (
@@ -29,19 +30,7 @@ type tester interface {
 }
 
 // newNode starts a standalone node for one test. In a synctest bubble the node has simulated time.
-func newNode(t testing.TB) *cluster.Node {
-	t.Helper()
-	node, err := cluster.Start(context.Background(), cluster.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return node
-}
+func newNode(t testing.TB) *cluster.Node { return setup.Node(t, cluster.Config{}) }
 
 // remaining returns the tokens that key has left.
 func remaining(t *testing.T, node *cluster.Node, rule *bucket.Rule, key string) int64 {

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // servedOf sends requests as a user, and returns how many are served.
@@ -85,11 +86,7 @@ func TestLongFirstKeysLeaveNoMemoryInUse(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	node, err := cluster.Start(t.Context(), cluster.Config{TopKeys: keys})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := setup.Node(t, cluster.Config{TopKeys: keys})
 	h := httpmw.New(node, httpmw.FirstOf(userKey, httpmw.ClientIP())).Rule("api", "1/hour").Wrap(silent())
 	before := heap()
 	for i := range keys {

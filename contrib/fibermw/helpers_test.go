@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // service is an application with a node. It listens on a real socket from its first request on.
@@ -31,10 +32,7 @@ type service struct {
 }
 
 func newService(t *testing.T, config ...fiber.Config) *service {
-	node, err := cluster.Start(t.Context(), cluster.Config{Log: slog.New(slog.DiscardHandler)})
-	must(t, err)
-	t.Cleanup(func() { node.Close() })
-	return &service{T: t, App: fiber.New(config...), node: node}
+	return &service{T: t, App: fiber.New(config...), node: setup.Node(t, cluster.Config{})}
 }
 
 func must(t *testing.T, err error) {

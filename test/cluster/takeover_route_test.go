@@ -54,8 +54,8 @@ func TestStandbyIsFoundAfterManyJoins(t *testing.T) {
 		keys := keysOf(2400)
 		bar(s, keys)
 		s.Crash(s.Replicas[3])
-		// A newcomer knows no earlier standbys, so it may let a key pass during the failover. Whether
-		// one is ready by then depends on the gossip.
+		// A newcomer knows no earlier standbys, so it may let a key pass during the failover. In some
+		// runs one is ready by then.
 		requesters := s.Ready()
 		var passed atomic.Int64
 		var requests sync.WaitGroup

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -20,11 +21,7 @@ import (
 // withLimits runs a test in simulated time.
 func withLimits(t *testing.T, test func(*testing.T, *httpmw.Limits, *http.ServeMux)) {
 	synctest.Test(t, func(t *testing.T) {
-		node, err := cluster.Start(t.Context(), cluster.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := setup.Node(t, cluster.Config{})
 		test(t, httpmw.New(node, httpmw.ClientIP()), http.NewServeMux())
 	})
 }
