@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/middleware"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Each function reads its own header, and no other.
@@ -21,6 +23,7 @@ func TestHeadersOfAddresses(t *testing.T) {
 	r := &http.Request{RemoteAddr: "10.0.0.2:80", Header: http.Header{
 		"X-Forwarded-For": {"203.0.113.1", "203.0.113.2"}, "Forwarded": {"for=203.0.113.3"}, "X-Real-Ip": {"2001:db8:1:2::3"},
 	}}
+	r = r.WithContext(middleware.WithLogger(t.Context(), setup.Log(t)))
 	isKey(t, httpmw.ClientIP(), r, "10.0.0.2")
 	isKey(t, httpmw.ClientIP(ten...), r, "203.0.113.2")
 	isKey(t, httpmw.TrustHops(2), r, "203.0.113.1")

@@ -33,7 +33,7 @@ import (
 func startGateway(t *testing.T, options ...runtime.ServeMuxOption) *runtime.ServeMux {
 	node := setup.Node(t, cluster.Config{})
 	byAddress := grpcmw.ClientIP(netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("192.0.2.1/32"))
-	server := grpc.NewServer(grpc.UnaryInterceptor(grpcmw.New(node, byAddress).Rule("api", "2/hour").Unary()))
+	server := grpc.NewServer(grpc.UnaryInterceptor(grpcmw.New(node, byAddress, grpcmw.Log(setup.Log(t))).Rule("api", "2/hour").Unary()))
 	healthgrpc.RegisterHealthServer(server, health.NewServer())
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	setup.Must(t, err)
