@@ -32,9 +32,6 @@ type tester interface {
 // newNode starts a standalone node for one test. In a synctest bubble the node has simulated time.
 func newNode(t testing.TB) *cluster.Node { return setup.Node(t, cluster.Config{}) }
 
-// logTo sends the warnings of a middleware to the log of the test.
-func logTo(t testing.TB) httpmw.Option { return httpmw.Log(setup.Log(t)) }
-
 // remaining returns the tokens that key has left.
 func remaining(t *testing.T, node *cluster.Node, rule *bucket.Rule, key string) int64 {
 	t.Helper()

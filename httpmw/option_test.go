@@ -37,7 +37,7 @@ func TestCosts(t *testing.T) {
 func TestCostBy(t *testing.T) {
 	rule := bucket.MustRule("rule", "10/hour")
 	node := newNode(t)
-	h := newLimit(node, rule, everybody, httpmw.CostBy(byHeader), logTo(t))(silent())
+	h := newLimit(node, rule, everybody, httpmw.CostBy(byHeader), logTo(t.Output()))(silent())
 	for i, x := range []struct {
 		cost   string
 		status int
@@ -62,7 +62,7 @@ func TestCostBy(t *testing.T) {
 // Each request has the rule of its plan, and is refused without one.
 func TestRuleBy(t *testing.T) {
 	plans := map[string]*bucket.Rule{"free": bucket.MustRule("free", "1/minute"), "one": bucket.MustRule("one", "1 concurrent")}
-	h := httpmw.New(newNode(t), everybody, logTo(t)).RuleBy(func(r *http.Request) *bucket.Rule { return plans[r.Header.Get("Plan")] }).Wrap(silent())
+	h := httpmw.New(newNode(t), everybody, logTo(t.Output())).RuleBy(func(r *http.Request) *bucket.Rule { return plans[r.Header.Get("Plan")] }).Wrap(silent())
 	for plan, want := range map[string]string{"free": `"1 per 1 minute";q=1;w=60`, "one": `"1 concurrent";q=1;qu="concurrent-requests"`} {
 		if w := send(h, "GET", "/", "Plan", plan); w.Code != 200 || w.Header().Get("RateLimit-Policy") != want {
 			t.Errorf("plan %s: GET / = %d %v, want 200 with the policy %q", plan, w.Code, w.Header(), want)
@@ -169,7 +169,7 @@ func TestPreflights(t *testing.T) {
 
 // The size of an upload counts, and an upload without a size is refused.
 func TestUploads(t *testing.T) {
-	h := httpmw.New(newNode(t), everybody, logTo(t)).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(silent())
+	h := httpmw.New(newNode(t), everybody, logTo(t.Output())).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(silent())
 	for i, x := range []struct {
 		length int64
 		status int
@@ -206,7 +206,7 @@ func TestUploadsOnTheWire(t *testing.T) {
 		var read int64
 		upload := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, _ = io.Copy(io.Discard, r.Body) })
 		w := httptest.NewRecorder()
-		httpmw.New(newNode(t), everybody, logTo(t)).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
+		httpmw.New(newNode(t), everybody, logTo(t.Output())).Rule("upload", "100/minute", httpmw.CostBy(httpmw.ContentLength(1024))).Wrap(upload).ServeHTTP(w, r)
 		if w.Code != x.status || read != x.read {
 			t.Errorf("%s: upload = %d after %d bytes, want %d after %d", name, w.Code, read, x.status, x.read)
 		}

@@ -124,7 +124,7 @@ func TestNestedDenialDescribesTheInnerLimit(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			node, responses := newNode(t), httpmw.Responses{Draft: httpmw.Draft6, X: httpmw.XRateLimit()}
 			responses.X.Delta = true
-			inner := httpmw.New(node, everybody, responses, logTo(t)).Rule("inner", "10000/hour fixed", httpmw.CostBy(byHeader))
+			inner := httpmw.New(node, everybody, responses, logTo(t.Output())).Rule("inner", "10000/hour fixed", httpmw.CostBy(byHeader))
 			responses.Expose = true
 			h := httpmw.New(node, everybody, responses).Rule("outer", "60/minute").Wrap(tt.handler(inner.Wrap(silent())))
 			send(h, "POST", "/", "X-Cost", "6000")

@@ -40,7 +40,7 @@ func TestRefusedWithoutADecision(t *testing.T) {
 		"no length":      {newNode(t), everybody, []httpmw.Option{httpmw.CostBy(func(*http.Request) (int64, error) { return 0, httpmw.ErrNoLength })}, 411, ""},
 		"a silent owner": {downNode{newNode(t)}, everybody, nil, 503, ""},
 	} {
-		w := send(httpmw.New(x.limiter, x.key, responses, logTo(t)).Rule("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
+		w := send(httpmw.New(x.limiter, x.key, responses, logTo(t.Output())).Rule("rule", "0/minute", x.opts...).Wrap(unserved(t)), "GET", "/")
 		if w.Code != x.status || got.Status != x.status || got.Rule != x.rule || (got.Err == nil) != (x.rule != "") {
 			t.Errorf("%s: GET / = %d with Refusal %+v, want %d and rule %q, or Err without a rule", name, w.Code, got, x.status, x.rule)
 		}
@@ -76,7 +76,7 @@ func TestDenialsAreSmall(t *testing.T) {
 	for i := range 50_000 {
 		fmt.Fprintf(&types, "text/%d;q=0.1,", i)
 	}
-	h := httpmw.New(newNode(t), userKey, httpmw.Responses{ByAccept: true, X: httpmw.XRateLimit()}, logTo(t)).Rule("rule", "0/minute").Wrap(unserved(t))
+	h := httpmw.New(newNode(t), userKey, httpmw.Responses{ByAccept: true, X: httpmw.XRateLimit()}, logTo(t.Output())).Rule("rule", "0/minute").Wrap(unserved(t))
 	for name, r := range map[string]*http.Request{
 		"a path":      {Method: "GET", URL: &url.URL{Path: "/" + long}, Header: http.Header{"X-User": {"a"}}},
 		"a query":     {Method: "GET", URL: &url.URL{Path: "/", RawQuery: long}, Header: http.Header{"X-User": {"a"}}},
@@ -107,7 +107,7 @@ func TestNoKey(t *testing.T) {
 		"empty key":     func(*http.Request) (string, error) { return "", nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newLimit(unreachable(t), newRule(t, bucket.Limit{Count: 1, Per: time.Second}), key, logTo(t))(unserved(t))
+			h := newLimit(unreachable(t), newRule(t, bucket.Limit{Count: 1, Per: time.Second}), key, logTo(t.Output()))(unserved(t))
 			checkRefusal(t, send(h, "GET", "/a/b?c=d"), http.StatusBadRequest,
 				`{"type":"about:blank","title":"Bad Request","status":400,`+
 					`"detail":"the request does not identify its client"}`)
@@ -205,7 +205,7 @@ func TestRefusalNamesTheMissingPart(t *testing.T) {
 		": Basic authentication user name missing": httpmw.BasicUser(),
 		"": httpmw.Route(),
 	} {
-		h := httpmw.New(unreachable(t), key, logTo(t)).Rule("rule", "1/hour").Wrap(unserved(t))
+		h := httpmw.New(unreachable(t), key, logTo(t.Output())).Rule("rule", "1/hour").Wrap(unserved(t))
 		checkRefusal(t, send(h, "GET", "/"), http.StatusBadRequest,
 			`{"type":"about:blank","title":"Bad Request","status":400,"detail":"the request does not identify its client`+want+`"}`)
 	}

@@ -49,7 +49,7 @@ func TestOnlyStatusSeesTheFinalStatus(t *testing.T) {
 			rule := bucket.MustRule("rule", "5/hour")
 			node := newNode(t)
 			calls := 0
-			h := newLimit(node, rule, everybody, logTo(t), httpmw.CostAfter(func(status int, _ http.Header) int64 {
+			h := newLimit(node, rule, everybody, logTo(t.Output()), httpmw.CostAfter(func(status int, _ http.Header) int64 {
 				calls++
 				if status != x.status {
 					t.Errorf("%s: CostAfter got status %d, want %d", name, status, x.status)
@@ -202,7 +202,7 @@ func TestControllerThroughEveryOuterLayer(t *testing.T) {
 				var isSettled atomic.Bool
 				cost := httpmw.CostAfter(func(int, http.Header) int64 { isSettled.Store(true); return 1 })
 				wasNoticed := make(chan bool, 1)
-				h := httpmw.New(newNode(t), everybody, logTo(t)).Rule("rule", "9/hour", cost).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				h := httpmw.New(newNode(t), everybody, logTo(t.Output())).Rule("rule", "9/hour", cost).Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					wasNoticed <- method(http.NewResponseController(w)) == nil && isSettled.Load()
 				}))
 				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(layer(w), r) }))

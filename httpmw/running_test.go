@@ -118,7 +118,7 @@ func TestSlotBehindFibersMiddlewareAdaptor(t *testing.T) {
 
 func TestPanicOfCostAfterFreesTheSlot(t *testing.T) {
 	node, slots := newNode(t), bucket.MustRule("slots", "1 concurrent")
-	limits := httpmw.New(node, everybody, logTo(t)).With(slots).Rule("rule", "9/hour", httpmw.CostAfter(func(int, http.Header) int64 { panic("no cost") }))
+	limits := httpmw.New(node, everybody, logTo(t.Output())).With(slots).Rule("rule", "9/hour", httpmw.CostAfter(func(int, http.Header) int64 { panic("no cost") }))
 	p := recoverFrom(limits.Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	if free := freeSlots(t, node, slots, "everybody"); p == nil || free != 1 {
 		t.Errorf("%d slots are free after the panic %v, want 1 after a panic", free, p)

@@ -50,8 +50,10 @@ func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.urls[r.URL.RequestURI()]++
 	s.requests++
 	if s.override != nil {
-		if status, err := s.override(s.requests); status != 0 || err != nil {
-			return &http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, err
+		if status, err := s.override(s.requests); err != nil {
+			return nil, err
+		} else if status != 0 {
+			return &http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil
 		}
 	}
 	d, err := s.node.Take(r.Context(), s.rule, r.URL.Query().Get("key"), 1)
