@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
@@ -16,9 +17,7 @@ func TestKillSwitchSparesAProvider(t *testing.T) {
 		rule, p := bucket.MustRule("provider", "1000/second"), &provider{answers: []http.Response{tryResult(429, "Retry-After", "50")}}
 		client := http.Client{Transport: &outgoing.Transport{Limiter: node, Rule: rule, Base: p, Pause: outgoing.RetryAfter, MaxWait: time.Millisecond}}
 		requestsAfterSwitching := func(rule *bucket.Rule) int {
-			if err := operator.Change(node, rule, "mode off"); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, operator.Change(node, rule, "mode off"))
 			p.times = nil
 			for range 300 {
 				_, _ = client.Get("http://provider.example/")

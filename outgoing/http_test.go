@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
@@ -75,18 +76,7 @@ func (forgetful) Block(context.Context, *bucket.Rule, string, time.Duration) err
 // withNode runs a test in simulated time, with a standalone replica.
 func withNode(t *testing.T, f func(t *testing.T, node *cluster.Node)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		node, err := cluster.Start(t.Context(), cluster.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() {
-			if err := node.Close(); err != nil {
-				t.Error(err)
-			}
-		}()
-		f(t, node)
-	})
+	synctest.Test(t, func(t *testing.T) { f(t, setup.Node(t, cluster.Config{})) })
 }
 
 // Each case sends two idempotent requests, one after the other, with up to five tries for each.
@@ -154,9 +144,7 @@ func TestTransport(t *testing.T) {
 					}
 					r, _ := http.NewRequest(http.MethodPut, url, body)
 					w, err := client.Do(r)
-					if err != nil {
-						t.Fatal(err)
-					}
+					setup.Must(t, err)
 					if text, _ := io.ReadAll(w.Body); string(text) != "answer" || w.StatusCode != tt.statuses[i] {
 						t.Errorf("request %d: %s %q, want status %d", i+1, w.Status, text, tt.statuses[i])
 					}
@@ -254,9 +242,7 @@ func TestRefusalWithASlowBody(t *testing.T) {
 		p := &provider{answers: []http.Response{busy, fine}, began: time.Now()}
 		client := &http.Client{Transport: &outgoing.Transport{Limiter: node, Rule: bucket.MustRule("provider", "10/second"), Base: slowRefusals{p}, MaxTries: 2}}
 		w, err := client.Get("https://api.example.com")
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		_ = w.Body.Close()
 		if !slices.Equal(p.times, []time.Duration{0, 2 * time.Second}) {
 			t.Errorf("requests at %v, want [0s 2s]", p.times)
@@ -336,9 +322,7 @@ func quotaTransport(node *cluster.Node, base http.RoundTripper) *outgoing.Transp
 func used(t *testing.T, node *cluster.Node, rule *bucket.Rule) int64 {
 	t.Helper()
 	d, err := node.Peek(t.Context(), rule, "api.example.com", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return rule.Capacity() - d.Remaining
 }
 
@@ -396,14 +380,10 @@ func TestSlotOfARequest(t *testing.T) {
 				defer cancel()
 				r, _ := http.NewRequestWithContext(ctx, "GET", "https://api.example.com", nil)
 				first, err := client.Do(r)
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				time.AfterFunc(10*time.Second, func() { end(first, cancel) })
 				second, err := client.Get("https://api.example.com")
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				_ = second.Body.Close()
 				if p.times[1].Truncate(time.Second) != 10*time.Second {
 					t.Errorf("requests at %v, want the second at 10s", p.times)

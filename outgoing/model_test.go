@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/outgoing"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -282,9 +283,7 @@ func TestSettleOfStackedTransports(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
 		inner, outer := modelTransport(node, "large"), modelTransport(node, "team")
 		inner.Base, outer.Base = answering(fine, http.NoBody), inner
-		if err := new(gateway).ask(t.Context(), outer, question{prompt: 100, answer: 5000}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, new(gateway).ask(t.Context(), outer, question{prompt: 100, answer: 5000}))
 		for key, want := range map[string]int64{"large": 5100, "team": 600} {
 			if usage, err := node.Usage(t.Context(), inner.Rule, key); err != nil || usage.Limits[0].Used != want {
 				t.Errorf("Usage(%q) = %+v, %v; want %d used", key, usage.Limits, err, want)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
@@ -78,9 +79,7 @@ func TestTimeoutEndsWithAnUpgrade(t *testing.T) {
 				return d.Allowed
 			}
 			w, err := (&http.Client{Transport: transport}).Get("http://provider")
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			time.Sleep(time.Minute)
 			if hasFreeSlot() == isOpen {
 				t.Errorf("%s: a slot is free after a minute: %t, want %t", status, isOpen, !isOpen)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
@@ -239,9 +240,7 @@ func (q *randomQueues) hangUp(n int) {
 // pauseCalls blocks all keys for longer than a failover takes, and waits until the standbys know.
 func (q *randomQueues) pauseCalls() {
 	for _, k := range q.keys {
-		if err := q.pick().Block(q.Context(), k.rule, k.key, sim.SettlePeriod); err != nil {
-			q.Fatal(err)
-		}
+		setup.Must(q, q.pick().Block(q.Context(), k.rule, k.key, sim.SettlePeriod))
 	}
 	time.Sleep(time.Second)
 }

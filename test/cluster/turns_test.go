@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shoal-dev/shoal/internal/testutil/operator"
-
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -100,9 +100,7 @@ func TestTurnIsGivenOnce(t *testing.T) {
 						case event < 82:
 							length := s.Between(100*time.Millisecond, 2*time.Second)
 							end := time.Since(q.began) + length
-							if err := s.Any().Block(s.Context(), q.rule, "a", length); err != nil {
-								t.Fatal(err)
-							}
+							setup.Must(t, s.Any().Block(s.Context(), q.rule, "a", length))
 							blocks = append(blocks, [2]time.Duration{time.Since(q.began) + sim.RoundTrip, end})
 						default:
 							time.Sleep(s.Between(0, 150*time.Millisecond))
@@ -132,9 +130,7 @@ func TestTurnsAfterABlock(t *testing.T) {
 			q.arrive(r, false)
 		}
 		time.Sleep(time.Second / 2)
-		if err := r.Block(s.Context(), q.rule, "a", 3*time.Second); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, r.Block(s.Context(), q.rule, "a", 3*time.Second))
 		q.Wait()
 		if got := fmt.Sprint(q.turns); got != "[0s 3.5s 4.5s 5.5s 6.5s 7.5s 8.5s 9.5s]" {
 			t.Errorf("turns = %s, want [0s 3.5s 4.5s 5.5s 6.5s 7.5s 8.5s 9.5s]", got)
@@ -152,9 +148,7 @@ func TestTurnsAfterAChangeOfTheLimit(t *testing.T) {
 					q.arrive(r, false)
 					time.Sleep(10 * time.Millisecond)
 				}
-				if err := operator.Change(r.Node, q.rule, text); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, operator.Change(r.Node, q.rule, text))
 				q.check(1, min(span, time.Second))
 				q.turns = q.turns[2:] // the callers need a second to notice the change
 				q.check(1, span)
@@ -219,9 +213,7 @@ func TestCloseEndsEveryWait(t *testing.T) {
 				if tt.isBlocked {
 					err = errors.Join(err, r.Block(s.Context(), rule, "a", time.Minute))
 				}
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				began, closed := time.Now(), make(chan struct{})
 				time.AfterFunc(1500*time.Millisecond, func() {
 					defer close(closed)

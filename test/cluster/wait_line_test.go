@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -317,9 +318,7 @@ func TestCrowdPassesWithinItsDeadline(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
 				s.Net.SetLatency(time.Millisecond)
-				if err := s.Replicas[0].Block(s.Context(), rule, key, tt.block); err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, s.Replicas[0].Block(s.Context(), rule, key, tt.block))
 				if refused := offer(s, tt.calls, 0, tt.timeout, waitingFor(rule, key)); refused > 0 {
 					s.Errorf("%d of %d calls are refused, want 0", refused, tt.calls)
 				}
@@ -392,9 +391,7 @@ func TestLineSurvivesItsReplicas(t *testing.T) {
 				sim.Long(t)
 				withLine(t, "20/second burst 2; low priority 20%", func(s *sim.Cluster, rule *bucket.Rule, key string) {
 					first, others, victim := s.Replicas[1], s.Replicas[2], s.Replicas[lost]
-					if err := first.Block(s.Context(), rule, key, 2*time.Second); err != nil {
-						s.Fatal(err)
-					}
+					setup.Must(s, first.Block(s.Context(), rule, key, 2*time.Second))
 					go func() { _, _ = first.Wait(s.Context(), rule, key, 1) }()
 					time.Sleep(time.Second / 2)
 					w := startWorkers(s, others, 4, rule, key, 1)
@@ -451,9 +448,7 @@ func TestKillSwitchReleasesOnlyIncomingCalls(t *testing.T) {
 						if refused := offer(s, 101, 0, time.Minute, call); refused > 0 || time.Since(began) < least || time.Since(began) > most {
 							s.Errorf("%s: %d calls are refused, and the backlog takes %v; want 0, in %v to %v", name, refused, time.Since(began), least, most)
 						}
-						if err := operator.EndAll(r.Node); err != nil {
-							s.Fatal(err)
-						}
+						setup.Must(s, operator.EndAll(r.Node))
 					}
 					check("Wait under the kill switch", waitingFor(rule, "a"), nil, 10*time.Second, 11*time.Second)
 					check("Wait under an override", waitingFor(rule, "b"), rule, 2*time.Second, 3*time.Second)

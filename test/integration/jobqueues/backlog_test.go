@@ -19,6 +19,7 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
@@ -32,14 +33,14 @@ const (
 
 func TestRiverWorksOffABacklog(t *testing.T) {
 	t.Parallel()
-	runRiver(t, riverConfig(startNode(t)), startProvider(t, 0), backlogJobs)
+	runRiver(t, riverConfig(setup.Node(t, cluster.Config{})), startProvider(t, 0), backlogJobs)
 }
 
 // The slots allow half of the rate. Without a slot for each job, the calls would queue for the
 // transport's slots until their jobs time out.
 func TestRiverUnderAConcurrencyLimit(t *testing.T) {
 	t.Parallel()
-	node := startNode(t)
+	node := setup.Node(t, cluster.Config{})
 	config := riverConfig(node)
 	config.Workers = river.NewWorkers()
 	river.AddWorker(config.Workers, newSlotWorker(node))
@@ -50,25 +51,25 @@ func TestRiverUnderAConcurrencyLimit(t *testing.T) {
 func runRiver(t *testing.T, config *river.Config, p *provider, jobs int) {
 	ctx := t.Context()
 	pool, err := pgxpool.New(ctx, postgres.New(t).URL("root"))
-	must(t, err)
+	setup.Must(t, err)
 	defer pool.Close()
 	migrator, err := rivermigrate.New(riverpgxv5.New(pool), &rivermigrate.Config{Logger: slog.New(slog.DiscardHandler)})
-	must(t, err)
+	setup.Must(t, err)
 	_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
-	must(t, err)
+	setup.Must(t, err)
 
 	config.JobTimeout = jobTimeout
 	client, err := river.NewClient(riverpgxv5.New(pool), config)
-	must(t, err)
+	setup.Must(t, err)
 	for _, args := range p.jobs(jobs) {
 		_, err := client.Insert(ctx, args, nil)
-		must(t, err)
+		setup.Must(t, err)
 	}
-	must(t, client.Start(ctx))
+	setup.Must(t, client.Start(ctx))
 	defer client.StopAndCancel(ctx)
 
 	count := func(condition string) (n int) {
-		must(t, pool.QueryRow(ctx, "SELECT count(*) FROM river_job WHERE "+condition).Scan(&n))
+		setup.Must(t, pool.QueryRow(ctx, "SELECT count(*) FROM river_job WHERE "+condition).Scan(&n))
 		return n
 	}
 	program.AwaitTrue(t, "all jobs to be done", func() bool {
@@ -103,9 +104,9 @@ func runAsynq(t *testing.T, tasks int, option asynq.Option) (postponed int64) {
 	defer client.Close()
 	for _, args := range p.jobs(tasks) {
 		payload, err := json.Marshal(args)
-		must(t, err)
+		setup.Must(t, err)
 		_, err = client.Enqueue(asynq.NewTask("sync", payload), option, asynq.Retention(time.Hour))
-		must(t, err)
+		setup.Must(t, err)
 	}
 
 	var putBack atomic.Int64
@@ -113,14 +114,14 @@ func runAsynq(t *testing.T, tasks int, option asynq.Option) (postponed int64) {
 	config.LogLevel = asynq.WarnLevel
 	config.ErrorHandler = asynq.ErrorHandlerFunc(func(context.Context, *asynq.Task, error) { putBack.Add(1) })
 	server := asynq.NewServer(redis, config)
-	must(t, server.Start(newSyncHandler(startNode(t))))
+	setup.Must(t, server.Start(newSyncHandler(setup.Node(t, cluster.Config{}))))
 	defer server.Shutdown()
 
 	inspector := asynq.NewInspector(redis)
 	defer inspector.Close()
 	program.AwaitTrue(t, "all tasks to be done", func() bool {
 		queue, err := inspector.GetQueueInfo("default")
-		must(t, err)
+		setup.Must(t, err)
 		if queue.FailedTotal > 0 || queue.Archived > 0 {
 			t.Fatalf("%d tries have failed, and %d tasks are archived; want neither", queue.FailedTotal, queue.Archived)
 		}
@@ -159,19 +160,5 @@ func (p *provider) wantEachCallOnce(t *testing.T, jobs int) {
 	}
 	if len(paths) != 3*jobs || p.Accepted.Len() != 3*jobs {
 		t.Errorf("the provider got %d calls for %d paths, want one for each of %d", p.Accepted.Len(), len(paths), 3*jobs)
-	}
-}
-
-func startNode(t *testing.T) *cluster.Node {
-	node, err := cluster.Start(t.Context(), cluster.Config{})
-	must(t, err)
-	t.Cleanup(func() { _ = node.Close() })
-	return node
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
