@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -94,6 +95,54 @@ func TestRulesForOneKeyHedgeTogether(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A silent owner gets half of the timeout before its standby is asked. A new owner that the requester
+// doesn't know yet is asked at once, through the former one.
+func TestTakeAllHedgesInTime(t *testing.T) {
+	for name, test := range map[string]struct {
+		happen      func(s *sim.Cluster, worker *sim.Replica)
+		least, most time.Duration
+	}{
+		"frozen owner": {func(s *sim.Cluster, _ *sim.Replica) { s.Replicas[2].Pause() }, 3 * sim.HedgeDelay / 2, 2 * sim.HedgeDelay},
+		"unknown owner": {func(s *sim.Cluster, worker *sim.Replica) {
+			worker.Host.BlockPackets()
+			s.Net.Cut(worker.Host, s.Host(9))
+			s.StartOn(s.Host(9))
+			time.Sleep(time.Second)
+		}, 0, 5 * sim.RoundTrip},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
+				worker := s.Start(1, asksOnly)[0]
+				s.Settle()
+				var requests []loadRequest
+				for _, name := range keysOf(60) {
+					requests = append(requests, loadRequest{bucket.MustRule(name, "9/day; policy deny"), "acme"})
+				}
+				test.happen(s, worker)
+				began := time.Now()
+				ok := takeAll(s.Context(), worker, requests...)
+				if took := time.Since(began); !ok || took < test.least || took > test.most {
+					s.Errorf("allowed is %v after %v, want true after %v to %v", ok, took, test.least, test.most)
+				}
+			})
+		})
+	}
+}
+
+// Requests that the middleware queues stand in line, so those behind can move up if one hangs up.
+func TestTakeAllGetsAPlaceInLine(t *testing.T) {
+	sim.RunReplicas(t, 2, func(s *sim.Cluster) {
+		r, paced := s.Replicas[0], bucket.MustRule("paced", "1/minute leaky burst 9")
+		ctx, key := backchannel.WithPurpose(s.Context(), backchannel.Queuing), s.Replicas[1].KeyOf(paced, 0)
+		for range 4 {
+			takeAll(ctx, r, loadRequest{paced, key}, loadRequest{bucket.MustRule("quota", "9/day"), "acme"})
+		}
+		if usage, err := r.Usage(s.Context(), paced, key); err != nil || usage.Waiting != 3 {
+			s.Errorf("Usage() = %+v, %v; want 3 of the 4 requests in line", usage, err)
+		}
+	})
 }
 
 // A client that has used its own limit asks on many connections. Another client still gets all
