@@ -13,7 +13,7 @@ class Quota:
 
     limit: str  # its name in the rule, or else its text
     capacity: int
-    used: int  # above the capacity after an overdraft
+    used: int  # without a debt, which counts in the next period
     end: datetime  # of the period, in UTC
 
 
