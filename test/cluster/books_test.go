@@ -37,6 +37,7 @@ var bookFaults = map[string]func(*billing){
 
 const (
 	bookLimit, bookEstimate = 1_000_000, 1000
+	bookHighestCost         = 1500
 	bookInterval            = 100 * time.Millisecond // between two requests for a key
 	bookWork                = 30 * time.Millisecond  // before each settlement
 	shortPeriod             = 10 * time.Minute
@@ -49,7 +50,7 @@ var bookAlgorithms = []string{"", "leaky", "fixed", "sliding", "log", "calendar"
 var bookPayments = map[string]func(*purchase){
 	"Take":       func(p *purchase) { p.settle(p.take(p.at.Take)) },
 	"lower":      func(p *purchase) { p.settle(p.take(p.at.Take), 100) },
-	"higher":     func(p *purchase) { p.settle(p.take(p.at.Take), 1500) },
+	"higher":     func(p *purchase) { p.settle(p.take(p.at.Take), bookHighestCost) },
 	"several":    func(p *purchase) { p.settle(p.take(p.at.Take), 300, 700, 200) },
 	"Refund":     func(p *purchase) { p.settle(p.take(p.at.Take), 0) },
 	"Wait":       func(p *purchase) { p.settle(p.take(p.at.Wait), 100) },
@@ -233,7 +234,7 @@ func (c *cell) tolerance(began, ended time.Time) (over, under int64) {
 			return r[0].Before(to.Add(sim.CopyDelay)) && r[1].After(from.Add(-sim.CopyDelay))
 		}
 		if overlaps(began, onset) || overlaps(ended, ended) {
-			over += bookEstimate
+			over += bookHighestCost
 		}
 	}
 	l, lasted := c.rule.Limits()[0], ended.Sub(began)

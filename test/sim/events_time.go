@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"sync"
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
@@ -9,8 +10,16 @@ import (
 // These events stop or slow processes, and set their clocks.
 
 func pause(r *round, e Event) {
+	var waited sync.WaitGroup
+	defer waited.Wait()
 	defer r.repair(r.record(e, promise.SilentOwner))
-	concurrently(r.find(e.Nodes...), func(p *process) { r.pause(p, e.For) })
+	concurrently(r.find(e.Nodes...), func(p *process) {
+		r.pause(p, e.For)
+		// Requests that have waited in its sockets reach it before any report does.
+		for _, k := range filter(r.keys, func(k *key) bool { return k.workload.needs == paused }) {
+			waited.Go(func() { takeOne(&client{round: r, key: k, requester: p}) })
+		}
+	})
 }
 
 func drawDelay(longest time.Duration) func(*drawing) (Event, bool) {

@@ -202,7 +202,7 @@ func (c *client) run(stopped *atomic.Bool) {
 		begin += c.upTo(c.round.setup.pace(w.comes))
 	}
 	if w.stays > 0 {
-		end = c.round.now() + c.upTo(c.round.setup.pace(w.stays))
+		end = begin + c.upTo(c.round.setup.pace(w.stays))
 	}
 	for {
 		time.Sleep(c.upTo(interval) + interval/2)

@@ -19,7 +19,7 @@ type workload struct {
 	together string   // each key has a second one under this rule, for TakeAll
 	keys     int      // for each rule
 	isAnyKey bool     // each call has a new key, so every fault may touch it
-	isCostly bool     // one request would outweigh all others in a sum of tokens
+	isCostly bool     // its tokens would outweigh those of all others in the budgets
 	needs    string   // the workload runs only in bursts with this kind of event
 	// drawsAside leaves the random numbers of the other workloads as they are, and so the load that the
 	// regressions and the budgets rest on. Set it for a new workload, and list that one last.
@@ -176,9 +176,9 @@ var workloads = []workload{
 		name: "leased", limits: []string{"2 concurrent"}, keys: 30, drawsAside: true,
 		prepare: leaseForLong, check: checkLeases, audit: leaseForLong,
 	},
-	{ // a window may begin during a fault
-		name: "settled anew", limits: yearly, keys: 4, drawsAside: true,
-		clients: 1, every: time.Second / 10, ask: reserve(4, 30*time.Millisecond), comes: 8 * time.Second,
+	{ // a window may begin during a freeze
+		name: "settled anew", limits: yearly, keys: 6, needs: paused, drawsAside: true, isCostly: true,
+		clients: 1, every: time.Second / 15, ask: reserve(4, 10*time.Millisecond), comes: 5 * time.Second, stays: 6 * time.Second,
 	},
 }
 
