@@ -33,7 +33,7 @@ func TestCompleteFollowsTheMode(t *testing.T) {
 			bucket.Decision{Allowed: true, Remaining: 2, Limit: limits[1]}},
 	} {
 		d := c.made
-		setLimitAndMode(&d, bucket.MustRule("r", text, bucket.WithMode(c.mode)), c.index)
+		setLimitAndMode(&d, bucket.MustRule("r", text, bucket.WithMode(c.mode)).LowPriority(50), c.index)
 		if d != c.want {
 			t.Errorf("%s: completed decision:\ngot  %+v\nwant %+v", name, d, c.want)
 		}

@@ -63,6 +63,11 @@ func TestSpansOfOtherMethods(t *testing.T) {
 		t.Errorf("TakeAll(some, none) = %+v, %v; want the second denied", ds, err)
 	}
 	span.End()
+	ctx, span = tracer.Start(t.Context(), "failed")
+	if _, err := limiter.TakeAll(ctx, []bucket.Charge{{Rule: some, Key: "a", Tokens: 1}, {}}); err == nil {
+		t.Error("TakeAll(some, no rule) = nil, want an error")
+	}
+	span.End()
 	ctx, span = tracer.Start(t.Context(), "shadow")
 	if d, err := limiter.Take(ctx, some, "a", 10); err != nil || !d.WouldDeny {
 		t.Errorf("Take(some, 10) = %+v, %v; want WouldDeny", d, err)
@@ -87,7 +92,7 @@ func TestSpansOfOtherMethods(t *testing.T) {
 		}
 		got = append(got, fmt.Sprintf("%s: %s %s %s %q", s.Name(), words["shoal.rule"], words["shoal.outcome"], words["shoal.reason"], words["shoal.retry_after"]))
 	}
-	if want := `[all: none denied limit "" shadow: some would_deny limit "" slot: slots allowed none "0"]`; fmt.Sprint(got) != want {
+	if want := `[all: none denied limit "" failed:    "" shadow: some would_deny limit "" slot: slots allowed none "0"]`; fmt.Sprint(got) != want {
 		t.Errorf("spans = %v, want %s", got, want)
 	}
 }
