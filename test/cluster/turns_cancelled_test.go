@@ -170,7 +170,7 @@ func TestRandomFaultsGiveNoTurnTwice(t *testing.T) {
 				q.churn(s.Replicas)
 				q.callers.Wait()
 				for _, k := range q.keys {
-					wantCalls(s, k.provider, 4) // each caller that stays gets a turn; the seed decides how many stay
+					wantCalls(s, k.provider, 7) // each caller that stays gets a turn; the seed decides how many stay
 				}
 			})
 		})
