@@ -115,16 +115,14 @@ func relayConfig(address string, sidecars []sidecar) (string, error) {
 	return fmt.Sprintf(config, address, sidecars[0].api), nil
 }
 
-// tierConfig returns the configuration that the manual prints.
+// tierConfig returns the configuration that the manual recommends.
 func tierConfig(address string, sidecars []sidecar) (string, error) {
-	page, err := os.ReadFile("../../docs/sidecar.md")
+	file, err := os.ReadFile("../../deploy/tier/haproxy.cfg")
 	if err != nil {
 		return "", err
 	}
-	_, config, _ := strings.Cut(string(page), "```haproxy\n")
-	config, _, _ = strings.Cut(config, "```")
 	// The sidecars of all deployments run without TLS.
-	config = regexp.MustCompile(`(default-server ssl| ssl crt) .*`).ReplaceAllString(config, "")
+	config := regexp.MustCompile(`(default-server ssl| ssl crt) .*`).ReplaceAllString(string(file), "")
 	replacements := []string{"bind :7480", "bind " + address}
 	for i, s := range sidecars {
 		_, port, _ := net.SplitHostPort(s.operations)

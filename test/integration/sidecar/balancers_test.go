@@ -45,7 +45,7 @@ func balancerConfig(t *testing.T, language string, sidecars []*sidecar, replacem
 		printed := fmt.Sprintf("10.0.0.%d:7480", i+1)
 		replacements = append(replacements, printed+" port 7481", s.api+" port "+port, printed, s.api)
 	}
-	config := snippet(t, "sidecar.md", language, 0)
+	config := read(t, root+"/deploy/tier/"+map[string]string{"haproxy": "haproxy.cfg", "nginx": "nginx.conf"}[language])
 	if !sidecars[0].hasTLS {
 		config = strings.Replace(tlsSettings.ReplaceAllString(config, ""), "https://", "http://", 1)
 	}
