@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
-// The binary of a service contains only allowedModules and their requirements. The table of
-// licenses names each of them.
+// The binary of a service contains only allowedModules and their requirements. NOTICE names the
+// license of each.
 func TestEmbed(t *testing.T) {
 	size.Long(t)
 	modulesOf := func(packages ...string) []string {
@@ -29,10 +29,10 @@ func TestEmbed(t *testing.T) {
 	}
 	allowed := append(modulesOf(allowedModules...), strings.TrimSuffix(module, "/"))
 	used := slices.Compact(slices.Sorted(slices.Values(modulesOf(module+"cluster", module+"httpmw"))))
-	page := readFiles(t, `docs/dependencies\.md$`)["docs/dependencies.md"]
+	notice := strings.Fields(readFiles(t, `^NOTICE$`)["NOTICE"])
 	for _, m := range used {
-		if m+"/" != module && !strings.Contains(page, "`"+m+"`") {
-			t.Errorf("docs/dependencies.md lacks the license of %s", m)
+		if m+"/" != module && !slices.Contains(notice, m) {
+			t.Errorf("NOTICE lacks the license of %s", m)
 		}
 	}
 	for _, m := range modulesOf(module+"cluster", module+"httpmw", module+"grpcmw") {
