@@ -40,12 +40,14 @@ func readGuide(t *testing.T) guide {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/envoy.md")
 	ok(t, err)
+	requestCostRoute, err := os.ReadFile("../../deploy/envoy-route-cost.yaml")
+	ok(t, err)
 	var blocks []string
 	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		blocks = append(blocks, m[1])
 	}
-	if len(blocks) != 7 {
-		t.Fatalf("the guide has %d blocks of YAML, want 7", len(blocks))
+	if len(blocks) != 6 {
+		t.Fatalf("the guide has %d blocks of YAML, want 6", len(blocks))
 	}
 	// The blocks are excerpts, so they lack these required fields.
 	const restOfManager, restOfHost = "stat_prefix: edge\nroute_config: {}\n", "name: app\ndomains: ['*']\n"
@@ -59,7 +61,7 @@ func readGuide(t *testing.T) guide {
 		plainRoute:          parseRoute(blocks[3]),
 		descriptorCostRoute: parseRoute(blocks[4]),
 		costFilters:         parseAsEnvoy(t, restOfManager+blocks[5], new(manager.HttpConnectionManager)).HttpFilters,
-		requestCostRoute:    parseRoute(blocks[6]),
+		requestCostRoute:    parseRoute(string(requestCostRoute)),
 	}
 }
 
