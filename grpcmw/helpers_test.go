@@ -159,9 +159,7 @@ var peerAddress = &net.TCPAddr{IP: net.IPv4(203, 0, 113, 7), Port: 4711}
 func start(t *testing.T, register func(*grpc.Server), server []grpc.ServerOption, client ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
 	c, stop, err := listen(register, server, client...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() {
 		if err := stop(); err != nil {
 			t.Error(err)

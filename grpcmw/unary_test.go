@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -173,9 +174,7 @@ func TestModes(t *testing.T) {
 		{bucket.Off, codes.OK, "", ""},
 		{bucket.Shadow, codes.OK, "", ""},
 	} {
-		if err := operator.Change(node, rule, "mode "+x.mode.String()); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, operator.Change(node, rule, "mode "+x.mode.String()))
 		a := call(t.Context(), c)
 		checkCode(t, a.err, x.code)
 		if md := metadata.Join(a.header, a.trailer); valueOf(md, "ratelimit") != x.limit || valueOf(md, "ratelimit-policy") != x.policy {

@@ -84,9 +84,7 @@ func TestIn(t *testing.T) {
 func TestUnixSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	listener, err := net.Listen("unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	behind := newAddress(t, httpmw.AddressConfig{TrustUnix: true, TrustedProxies: prefixes("10.0.0.0/8")})
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		noKey(t, httpmw.ClientIP(prefixes("10.0.0.0/8")...), r, "no IP address")
@@ -106,16 +104,12 @@ func TestUnixSocket(t *testing.T) {
 	defer client.CloseIdleConnections()
 	for _, forwarded := range []string{"203.0.113.7", "198.51.100.1, 203.0.113.7, 10.0.0.1", ""} {
 		r, err := http.NewRequest("GET", "http://unix/", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if forwarded != "" {
 			r.Header.Set("X-Forwarded-For", forwarded)
 		}
 		res, err := client.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		_ = res.Body.Close()
 	}
 	// Without a server, the type of the connection is unknown.
@@ -180,9 +174,7 @@ func prefixes(texts ...string) []netip.Prefix {
 func TestNetworksOfTranslatedClients(t *testing.T) {
 	network := netip.MustParsePrefix("192.0.2.0/24")
 	address, err := httpmw.NewAddress(httpmw.AddressConfig{TrustedProxies: []netip.Prefix{network}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	for _, client := range []string{"64:ff9b::192.0.2.33", "64:ff9b:1::192.0.2.33", "64:ff9b:1:0:c0:2:2100:0", "64:ff9b:1:c0:0:221::", "64:ff9b:1:c000:2:2100::"} {
 		r := &http.Request{RemoteAddr: "[" + client + "]:1", Header: http.Header{"X-Forwarded-For": {"203.0.113.7"}}}
 		if key, _ := address.Key(r); key != "192.0.2.33" || !address.In(network)(r) {

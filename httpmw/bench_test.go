@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // sink is a ResponseWriter that discards everything.
@@ -121,9 +122,7 @@ func BenchmarkRefusalOverTCP(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				response, err := server.Client().Get(server.URL)
-				if err != nil {
-					b.Fatal(err)
-				}
+				setup.Must(b, err)
 				_, _ = io.Copy(io.Discard, response.Body)
 				_ = response.Body.Close()
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Behind a reverse proxy with limits of its own, each field appears once, and shows both limits or
@@ -37,14 +38,10 @@ func TestFieldsBehindAReverseProxy(t *testing.T) {
 			fmt.Fprint(w, "served")
 		})))
 		target, err := url.Parse(service.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		proxy := httptest.NewServer(httpmw.New(newNode(t), everybody, responses).Rule("proxy", x.outer).Wrap(http.StripPrefix("/api", httputil.NewSingleHostReverseProxy(target))))
 		response, err := proxy.Client().Get(proxy.URL + "/api/x")
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		response.Body.Close()
 		for field, values := range response.Header {
 			if len(values) != 1 {

@@ -36,9 +36,7 @@ func newNode(t testing.TB) *cluster.Node { return setup.Node(t, cluster.Config{}
 func remaining(t *testing.T, node *cluster.Node, rule *bucket.Rule, key string) int64 {
 	t.Helper()
 	d, err := node.Peek(t.Context(), rule, key, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return d.Remaining
 }
 
@@ -46,9 +44,7 @@ func remaining(t *testing.T, node *cluster.Node, rule *bucket.Rule, key string) 
 func freeSlots(t *testing.T, node *cluster.Node, rule *bucket.Rule, key string) int64 {
 	t.Helper()
 	release, d, err := node.Acquire(t.Context(), rule, key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer release()
 	if !d.Allowed {
 		return 0

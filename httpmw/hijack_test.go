@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // The client decides whether it asks for an upgrade, and some libraries check the credentials only
@@ -58,15 +59,11 @@ func upgrade(t *testing.T, h http.Handler) string {
 	}))
 	defer server.Close()
 	conn, err := net.Dial("tcp", server.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 	response, err := io.ReadAll(conn)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	<-returned
 	return string(response)
 }

@@ -46,9 +46,7 @@ func TestDeployChangesTheKeyFunction(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				must := func(_ any, err error) {
 					t.Helper()
-					if err != nil {
-						t.Fatal(err)
-					}
+					setup.Must(t, err)
 				}
 				ctx, node, quota := t.Context(), newNode(t), bucket.MustRule("quota", "100/month calendar")
 				twice, _ := bucket.ParseChange("200/month calendar")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 
 	"github.com/shoal-dev/shoal/bucket"
 )
@@ -40,9 +41,7 @@ func TestModesChange(t *testing.T) {
 		{bucket.Shadow, 200, false},
 		{bucket.Enforce, 429, true},
 	} {
-		if err := operator.Change(node, rule, "mode "+x.mode.String()); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, operator.Change(node, rule, "mode "+x.mode.String()))
 		w := send(h, "GET", "/")
 		if w.Code != x.status || (w.Header().Get("RateLimit") != "") != x.headers || (w.Header().Get("RateLimit-Policy") != "") != x.headers {
 			t.Errorf("mode %v: GET / = %d %v, want %d, rate limit headers: %t", x.mode, w.Code, w.Header(), x.status, x.headers)
@@ -54,15 +53,11 @@ func TestModesChange(t *testing.T) {
 func TestFieldsFollowOverrides(t *testing.T) {
 	node, rule := newNode(t), bucket.MustRule("rule", "5/hour")
 	h := newLimit(node, rule, everybody)(silent())
-	if err := operator.Change(node, rule, "9/hour"); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, operator.Change(node, rule, "9/hour"))
 	if got := send(h, "GET", "/").Header(); got.Get("RateLimit-Policy") != `"9 per 1 hour";q=9;w=3600` {
 		t.Errorf("header under another limit = %v, want only the policy 9 per 1 hour", got)
 	}
-	if err := operator.Change(node, nil, "mode off"); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, operator.Change(node, nil, "mode off"))
 	if got := send(h, "GET", "/").Header(); len(got) > 0 {
 		t.Errorf("header with all limits off = %v, want none", got)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Each option about the cost has its effect, and the fields show the final state.
@@ -200,9 +201,7 @@ func TestUploadsOnTheWire(t *testing.T) {
 		"the largest length":  {"PUT", "Content-Length: 9223372036854775807\r\n\r\n" + body, 400, 0},
 	} {
 		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(x.method + " / HTTP/1.1\r\nHost: shop\r\n" + x.rest)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		var read int64
 		upload := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, _ = io.Copy(io.Discard, r.Body) })
 		w := httptest.NewRecorder()

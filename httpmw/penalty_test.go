@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // RateLimit and the problem document name a penalty that has denied the request. RateLimit-Policy
@@ -44,9 +45,7 @@ func testPenalty(t *testing.T) {
 			Type     string
 			Violated []string `json:"violated-policies"`
 		}
-		if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal(w.Body.Bytes(), &p))
 		name := "1 per 1 second"
 		if x.problem == "abnormal-usage-detected" {
 			name = "banned"

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -75,14 +76,10 @@ func TestRefusalArrivesWhole(t *testing.T) {
 func checkWholeRefusal(t *testing.T, server *httptest.Server, method string, uploadBytes int, header http.Header) {
 	t.Helper()
 	r, err := http.NewRequest(method, server.URL, strings.NewReader(strings.Repeat("x", uploadBytes)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	r.Header = header
 	response, err := server.Client().Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	isWhole := method == "HEAD" || strings.Contains(string(body), "0 per 1 hour")

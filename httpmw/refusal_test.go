@@ -17,6 +17,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // An own function for refusals can read the limit in every case.
@@ -156,13 +157,9 @@ func TestDenialOverHTTP(t *testing.T) {
 	headers := map[string]http.Header{}
 	for _, method := range []string{"GET", "HEAD", "POST"} {
 		r, err := http.NewRequest(method, server.URL+"/x", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		response, err := server.Client().Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		body, err := io.ReadAll(response.Body)
 		response.Body.Close()
 		if err != nil || response.StatusCode != http.StatusTooManyRequests {

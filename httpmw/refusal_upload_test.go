@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // closingRequests make net/http close the connection right after the response.
@@ -78,9 +79,7 @@ func (c *observedConn) Close() error {
 // serveOverTCP serves h until the end of the test.
 func serveOverTCP(t *testing.T, h http.Handler) observedListener {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	l := observedListener{tcp, make(chan connectionEnd, 100)}
 	go http.Serve(l, h)
 	t.Cleanup(func() { l.Close() })
@@ -91,9 +90,7 @@ func serveOverTCP(t *testing.T, h http.Handler) observedListener {
 func upload(t *testing.T, l net.Listener, head, body string) (*http.Response, string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	go fmt.Fprint(conn, head, "\r\nHost: a\r\n\r\n", body)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // A response that began behind the middleware's back would lack the headers.
@@ -28,9 +29,7 @@ func TestEveryMethodOfTheServersWriterBeginsTheResponse(t *testing.T) {
 		server := httptest.NewServer(limit(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { begin(w) })))
 		t.Cleanup(server.Close)
 		response, err := server.Client().Get(server.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		response.Body.Close()
 		if response.Header.Get("RateLimit") == "" {
 			t.Errorf("%s: the header is %v, want RateLimit", name, response.Header)
@@ -111,9 +110,7 @@ func TestHandlerGetsTheMethodsOfTheServersWriter(t *testing.T) {
 		server.StartTLS()
 		t.Cleanup(server.Close)
 		response, err := server.Client().Get(server.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		response.Body.Close()
 	}
 }

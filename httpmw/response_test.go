@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // There are many ways to send the header of a response.
@@ -95,9 +96,7 @@ func TestOnlyStatusWithAStream(t *testing.T) {
 	defer close(hang)
 	for range 3 {
 		response, err := server.Client().Get(server.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		defer response.Body.Close()
 		if response.StatusCode != 200 || response.Header.Get("RateLimit") != `"1 per 1 hour";r=1;t=0` {
 			t.Errorf("response = %d %v, want 200 with RateLimit r=1;t=0", response.StatusCode, response.Header)
@@ -130,9 +129,7 @@ func TestCopyToTheResponse(t *testing.T) {
 		})))
 		defer server.Close()
 		response, err := server.Client().Get(server.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		defer response.Body.Close()
 		got, err := io.ReadAll(response.Body)
 		if string(got) != body || err != nil || response.Header.Get("RateLimit") == "" || (response.StatusCode == 502) != (body == "") {
@@ -157,9 +154,7 @@ func TestFlushThroughAnOuterLayer(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(unwrapping{w}, r) }))
 	defer server.Close()
 	response, err := server.Client().Get(server.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer response.Body.Close()
 	if response.Header.Get("RateLimit") == "" {
 		t.Errorf("header = %v, want RateLimit in it", response.Header)

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // newTestBalancer returns a balancer for some servers with the names 0, 1, 2 and so on.
@@ -25,9 +27,7 @@ func newTestBalancer(t *testing.T, servers int, h http.Handler) (*balancer, []*h
 		addresses[i] = replicas[i].Listener.Addr().String()
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	b := newBalancer(l, newRoundRobin(addresses), newBalancerSecret(), func() bool { return false }, http.NotFoundHandler(), slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { _ = b.server.http.Close(); b.replicas.close() })
 	return b, replicas
@@ -122,15 +122,11 @@ func TestBalancerWithInvalidBody(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body)
 	}))
 	conn, err := net.Dial("tcp", b.server.address())
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	fmt.Fprint(conn, "POST /test HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer resp.Body.Close()
 	if resp.StatusCode != 400 || resp.Header.Get("X-Served-By") != "balancer" {
 		t.Errorf("%d by %q, want 400", resp.StatusCode, resp.Header.Get("X-Served-By"))

@@ -38,9 +38,7 @@ func newDemoWithTimeout(t *testing.T, requestTimeout time.Duration) *demo {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	d, err := startDemo(ctx, demoConfig{replicas: 3, listen: "127.0.0.1:0", requestTimeout: requestTimeout, log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
@@ -48,9 +46,7 @@ func newDemoWithTimeout(t *testing.T, requestTimeout time.Duration) *demo {
 			t.Errorf("close: %v", err)
 		}
 	})
-	if err := d.waitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, d.waitReady(ctx))
 	return d
 }
 
@@ -107,17 +103,13 @@ func (c client) get(url string, headers ...string) answer {
 func (c client) do(method, url, body string, headers ...string) answer {
 	c.t.Helper()
 	req, err := http.NewRequest(method, url, strings.NewReader(body))
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		req.Header.Add(name, value)
 	}
 	a, err := c.send(req)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	return a
 }
 

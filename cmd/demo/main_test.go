@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/leak"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -117,9 +118,7 @@ func TestRunDemo(t *testing.T) {
 func idleConnection(t *testing.T, address string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 	fmt.Fprintf(conn, "GET /healthz HTTP/1.1\r\nHost: %s\r\n\r\n", address)
@@ -178,9 +177,7 @@ func TestRunReplicas(t *testing.T) {
 func TestErrors(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer taken.Close()
 	used := taken.Addr().String()
 	_, usedPort, _ := net.SplitHostPort(used)
@@ -306,9 +303,7 @@ func TestDemoPrintsNoSecret(t *testing.T) {
 	_, _ = parseReplica([]string{"-h"}, &help, &help)
 	replica, replicaErr := parseReplica(nil, &help, &help)
 	demo, demoErr := parseDemo(nil, &help, &help)
-	if err := errors.Join(replicaErr, demoErr); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, errors.Join(replicaErr, demoErr))
 	leak.Check(t, secret, help.String(), replica, &replica, demo, &demo)
 	balancer := newBalancerSecret()
 	leak.Check(t, balancer.text.Reveal(), balancer, leak.Hidden(balancer))

@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/cmd/demo/atlas"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -26,9 +27,7 @@ func TestLinger(t *testing.T) {
 		linger:      maxLinger,
 		log:         slog.New(slog.DiscardHandler),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	c, url := newClient(t, ""), "http://"+r.server.address()
 	wantStatus(t, c.get(url+"/readyz"), 200)
 	ctx, endLinger := context.WithCancel(t.Context())
@@ -55,9 +54,7 @@ func TestRequestsBeforeReady(t *testing.T) {
 				Cluster: "demo", Bind: "0.0.0.0:7946", Seeds: []string{"10.0.0.2"}, Insecure: true, AskOnly: askOnly,
 				Network: simnet.New(simnet.Options{}).Host("10.0.0.1"),
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer node.Close()
 			routes := newRoutes(node, httpmw.ClientIP(), node.Ready, atlas.Embedded, slog.New(slog.DiscardHandler))
 			get := func(path string) int {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // ask sends a request to a handler without a network.
@@ -212,9 +213,7 @@ func TestClosedNode(t *testing.T) {
 	t.Parallel()
 	node, h := newStandalone(t)
 	wantStatus(t, ask(h, "GET", "/readyz"), 200)
-	if err := node.Close(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, node.Close())
 	wantStatus(t, ask(h, "GET", "/readyz"), 503)
 	wantStatus(t, ask(h, "GET", "/healthz"), 200)
 	wantStatus(t, ask(h, "GET", "/try?limit=1/hour%3B+policy+deny"), 429)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // visitor uses a demo through the API of its dashboard, and checks all that the page is told.
@@ -143,9 +144,7 @@ func (v *visitor) checkOneLimit() {
 		allowed := 0
 		for _, r := range v.demo.liveReplicas() {
 			decision, err := r.node.Take(v.t.Context(), rule, strconv.Itoa(key), 1)
-			if err != nil {
-				v.t.Fatal(err)
-			}
+			setup.Must(v.t, err)
 			if decision.Allowed && !decision.Degraded {
 				allowed++
 			}

@@ -19,13 +19,12 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/shoal-dev/shoal/internal/testutil/certificate"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func overwrite(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func TestAllPortsFollowARenewal(t *testing.T) {
@@ -73,9 +72,7 @@ func TestAllPortsFollowARenewal(t *testing.T) {
 
 	for _, linger := range []int{0, -1} { // a balancer's checks, which end with a reset or without
 		conn, err := net.Dial("tcp", log.address(t, "listen"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		conn.(*net.TCPConn).SetLinger(linger)
 		conn.Close()
 	}
@@ -88,18 +85,14 @@ func TestAllPortsFollowARenewal(t *testing.T) {
 		"http://" + log.address(t, "ops") + "/healthz":          http.StatusBadRequest,
 	} {
 		w, err := client.Get(url)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		w.Body.Close()
 		if w.StatusCode != want {
 			t.Errorf("GET %s = %d, want %d", url, w.StatusCode, want)
 		}
 	}
 	w, err := client.Get("https://" + log.address(t, "ops") + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	metrics, _ := io.ReadAll(w.Body)
 	w.Body.Close()
 	expiry := fmt.Sprint(float64(renewal.Add(24 * time.Hour).Unix()))
@@ -136,9 +129,7 @@ func TestWrongCertificateFiles(t *testing.T) {
 			overwrite(t, "tls.key", key)
 			log := new(output)
 			running, err := loadCertificate("tls.crt", "tls.key", slog.New(slog.NewTextHandler(log, nil)))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			for file, text := range map[string]string{"tls.crt": tt.chain, "tls.key": tt.key} {
 				if overwrite(t, file, text); text == missing {
 					os.Remove(file)
@@ -183,9 +174,7 @@ func TestDatesOfARenewal(t *testing.T) {
 			old, oldKey := authority.IssueAt(t, "old", now.Add(tt.old))
 			file := write(t, old+oldKey)
 			files, err := loadCertificate(file, file, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError})))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			leaf, key := authority.IssueAt(t, "new", now.Add(tt.new))
 			issuer, _ := authority.IssueAt(t, "issuer", now.Add(tt.issuer))
 			overwrite(t, file, leaf+issuer+key)
@@ -209,9 +198,7 @@ func TestCertificateAndKeyInOneFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	overwrite(t, file, strings.ReplaceAll(key+leaf+authority.PEM, "\n", "\r\n"))
 	files, err := loadCertificate(file, file, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	if got, _ := files.get(nil); len(got.Certificate) != 2 {
 		t.Errorf("the chain has %d certificates, want 2", len(got.Certificate))
 	}

@@ -13,15 +13,15 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func TestPasswordGoesOnlyToTrustedServers(t *testing.T) {
 	https := httptest.NewTLSServer(nil) // only for its certificate, which names 127.0.0.1
 	https.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: https.Certificate().Raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: https.Certificate().Raw}), 0o600))
 	clear, md5 := &pgproto3.AuthenticationCleartextPassword{}, &pgproto3.AuthenticationMD5Password{}
 	scram := &pgproto3.AuthenticationSASL{AuthMechanisms: []string{"SCRAM-SHA-256"}}
 	for _, tt := range []struct {
@@ -63,9 +63,7 @@ type impostor struct {
 
 func startImpostor(t *testing.T, config *tls.Config, request pgproto3.BackendMessage) *impostor {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	s := &impostor{Listener: listener}
 	s.serving.Go(func() {
 		for conn, err := s.Accept(); err == nil; conn, err = s.Accept() {

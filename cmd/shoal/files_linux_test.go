@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // asSidecar is a variable that makes the test program run the sidecar.
@@ -31,9 +33,7 @@ func TestNoPortStarvesAnother(t *testing.T) {
 	sidecar := exec.Command("sh", "-c", `ulimit -n 1024 && exec "$@"`, "sh", os.Args[0],
 		"-rules", rulesOfTheDocs(t), "-no-token", "-listen", "127.0.0.1:0", "-ops", "127.0.0.1:0", "-envoy", "127.0.0.1:0")
 	sidecar.Env, sidecar.Stderr = append(os.Environ(), asSidecar+"=1"), log
-	if err := sidecar.Start(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, sidecar.Start())
 	defer sidecar.Wait()
 	defer sidecar.Process.Kill()
 
@@ -41,18 +41,14 @@ func TestNoPortStarvesAnother(t *testing.T) {
 		address := log.address(t, flag)
 		for range 1100 {
 			conn, err := net.Dial("tcp", address)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer conn.Close()
 		}
 	}
 	client := http.Client{Timeout: time.Minute}
 	for flag, path := range map[string]string{"ops": "/healthz", "listen": "/openapi.yaml"} {
 		w, err := client.Get("http://" + log.address(t, flag) + path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		w.Body.Close()
 	}
 	askEnvoy(t, log.address(t, "envoy"), insecure.NewCredentials())

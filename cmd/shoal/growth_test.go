@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -67,9 +68,7 @@ var fileJobs = map[string]func(t testing.TB, path, text string) (job func() erro
 	},
 	"reload": func(t testing.TB, path, text string) func() error {
 		file, err := rules.Open(path, rules.Options{Interval: -1, Log: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		t.Cleanup(func() { _ = file.Close() })
 		return func() error {
 			text += "\n"
@@ -86,9 +85,7 @@ var fileJobs = map[string]func(t testing.TB, path, text string) (job func() erro
 
 func prepareJob(t testing.TB, job, text string) func() error {
 	path := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	return fileJobs[job](t, path, text)
 }
 
@@ -96,9 +93,7 @@ func prepareJob(t testing.TB, job, text string) func() error {
 func allocatedBy(t *testing.T, job func() error) float64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if err := job(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, job())
 	runtime.ReadMemStats(&after)
 	return float64(after.TotalAlloc - before.TotalAlloc)
 }
@@ -124,9 +119,7 @@ func BenchmarkLargeFiles(b *testing.B) {
 					run := prepareJob(b, job, file(n))
 					b.ReportAllocs()
 					for b.Loop() {
-						if err := run(); err != nil {
-							b.Fatal(err)
-						}
+						setup.Must(b, run())
 					}
 				})
 			}

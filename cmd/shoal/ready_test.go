@@ -17,6 +17,7 @@ import (
 	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -48,22 +49,16 @@ func TestNothingIsDecidedBeforeReady(t *testing.T) {
 	}()
 
 	w, err := http.Post("http://"+log.address(t, "listen")+"/take", "application/json", strings.NewReader(`{"rule": "api", "key": "a"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer w.Body.Close()
 	var problem struct{ Type, Detail string }
-	if err := json.NewDecoder(w.Body).Decode(&problem); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, json.NewDecoder(w.Body).Decode(&problem))
 	if w.StatusCode != http.StatusServiceUnavailable || problem.Type != "urn:shoal:absent" || problem.Detail != notReadyMessage {
 		t.Errorf("response before joining = %d %+v, want 503 with the type urn:shoal:absent and %q", w.StatusCode, problem, notReadyMessage)
 	}
 
 	conn, err := grpc.NewClient(log.address(t, "envoy"), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	_, err = rls.NewRateLimitServiceClient(conn).ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "edge", Descriptors: []*common.RateLimitDescriptor{{}}})
 	if status.Code(err) != codes.Unavailable {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func TestBadSnapshotSettings(t *testing.T) {
@@ -73,9 +75,7 @@ func TestEncodedPassword(t *testing.T) {
 		"postgres://ann@db/app?password=a%26b&sslmode=require": "a&b",
 	} {
 		config, err := parseDatabaseURL(location)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if config.Password != want {
 			t.Errorf("parseDatabaseURL(%q).Password = %q, want %q", location, config.Password, want)
 		}
@@ -119,9 +119,7 @@ func TestDatabaseRequiresTLS(t *testing.T) {
 	t.Setenv("PGSSLMODE", "")
 	for query, want := range map[string]bool{"": true, "?application_name=shoal": true, "?sslmode=": true, "?sslmode=&application_name=shoal": true, "?sslmode=prefer": false, "?sslmode=disable": false} {
 		config, err := parseDatabaseURL("postgres://ann@db/app" + query)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if requires := config.TLSConfig != nil && len(config.Fallbacks) == 0; requires != want {
 			t.Errorf("URL with query %q requires TLS = %t, want %t", query, requires, want)
 		}
@@ -131,9 +129,7 @@ func TestDatabaseRequiresTLS(t *testing.T) {
 // As in libpq, the URL wins over a service file, and that over PGSSLMODE.
 func TestServiceFileChoosesTheSSLMode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "services")
-	if err := os.WriteFile(file, []byte("[verified]\nsslmode=verify-full\n[silent]\nport=5433\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(file, []byte("[verified]\nsslmode=verify-full\n[silent]\nport=5433\n"), 0o600))
 	for _, tt := range []struct {
 		query, pgService, pgServiceFile, pgSSLMode string
 		wantVerified                               bool
@@ -150,9 +146,7 @@ func TestServiceFileChoosesTheSSLMode(t *testing.T) {
 		t.Setenv("PGSERVICEFILE", tt.pgServiceFile)
 		t.Setenv("PGSSLMODE", tt.pgSSLMode)
 		config, err := parseDatabaseURL("postgres://ann@db/app?" + tt.query)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if config.TLSConfig == nil || len(config.Fallbacks) > 0 {
 			t.Errorf("%+v: the connection doesn't require TLS", tt)
 		} else if isVerified := !isUnverified(config.TLSConfig); isVerified != tt.wantVerified {

@@ -28,9 +28,7 @@ func FuzzForms(f *testing.F) {
 	handler, err := admin.New(node, admin.Options{
 		Rules: func() []*bucket.Rule { return rules }, Password: credential.New(password), Log: slog.New(slog.DiscardHandler),
 	})
-	if err != nil {
-		f.Fatal(err)
-	}
+	setup.Must(f, err)
 	f.Fuzz(func(t *testing.T, body string) {
 		for _, path := range []string{"/limit", "/give", "/unblock", "/end", "/mode", "/block", "/peek", "/reset"} {
 			r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()

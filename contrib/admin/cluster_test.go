@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -27,9 +28,7 @@ func serverOn(t *testing.T, node *cluster.Node, o admin.Options) *server {
 		o.Authorize = func(*http.Request) bool { return true }
 	}
 	h, err := admin.New(node, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return &server{T: t, node: node, rules: []*bucket.Rule{rule}, handler: http.StripPrefix("/shoal", h)}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/ownlimit"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -105,9 +106,7 @@ func TestCallsOfTheAPI(t *testing.T) {
 	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
 		idle := pageOf(c, c.Replicas[1])
 		api, err := httpapi.New(c.Replicas[0].Node, httpapi.Options{Rule: httpapi.Rules(idle.rules...), NoToken: true})
-		if err != nil {
-			c.Fatal(err)
-		}
+		setup.Must(c, err)
 		take := func(body string) {
 			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "http://localhost/take", strings.NewReader(body))
 			r.Header.Set("Content-Type", "application/json")

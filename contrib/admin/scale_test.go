@@ -50,9 +50,7 @@ func newLargeService(tb testing.TB, nameFormat string, n int) *largeService {
 	handler, err := admin.New(node, admin.Options{
 		Rules: func() []*bucket.Rule { return s.rules }, Authorize: func(*http.Request) bool { return true }, Log: slog.New(slog.DiscardHandler),
 	})
-	if err != nil {
-		tb.Fatal(err)
-	}
+	setup.Must(tb, err)
 	s.handler = handler
 	return s
 }

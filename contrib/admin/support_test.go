@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/outgoing"
 )
 
@@ -261,9 +262,7 @@ func TestResetSaysWhichBlocksEnd(t *testing.T) {
 			s.take("eve")
 			s.wantNot(s.browse("/reset", eve), "a ban")
 			s.ask("POST", "/block", eve) // refused without an end
-			if err := s.node.Block(s.Context(), s.rules[0], "eve", 2*time.Hour); err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, s.node.Block(s.Context(), s.rules[0], "eve", 2*time.Hour))
 			question, result := s.browse("/reset", eve), s.confirm("/reset", eve)
 			for _, text := range want {
 				s.want(question, text)
@@ -281,9 +280,7 @@ func TestLongerOfTwoBlocksCounts(t *testing.T) {
 		eve := form("rule", "api@free", "key", "eve", "until", "1h", "tokens", "1")
 		s.take("eve")
 		s.ask("POST", "/block", eve)
-		if err := s.node.Block(s.Context(), s.rules[0], "eve", 30*bucket.Day); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, s.node.Block(s.Context(), s.rules[0], "eve", 30*bucket.Day))
 		for _, path := range []string{"/peek", "/give"} {
 			s.want(s.ask("POST", path, eve), "the key is blocked for 30 days.")
 		}
@@ -299,9 +296,7 @@ func TestNewBanBringsANewQuestion(t *testing.T) {
 		for _, earlierBan := range []time.Duration{0, time.Hour} {
 			withPlans(t, func(s *server) {
 				ban := func(d time.Duration) {
-					if err := s.node.Block(s.Context(), s.rules[0], "eve", d); err != nil {
-						s.Fatal(err)
-					}
+					setup.Must(s, s.node.Block(s.Context(), s.rules[0], "eve", d))
 				}
 				s.take("eve")
 				ban(earlierBan)

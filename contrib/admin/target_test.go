@@ -8,6 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // The page makes the keys of package httpapi, too, and never blocks a key that the API wouldn't
@@ -15,9 +16,7 @@ import (
 func TestKeysOfTheHTTPAPI(t *testing.T) {
 	s := newServer(t)
 	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(s.rules...), NoToken: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	for _, tt := range []struct{ path, header, value, field string }{
 		{"", "X-Forwarded-For", "2001:db8::7", "field:address"},
 		{"", "X-Forwarded-For", "::ffff:203.0.113.7", "field:address"},

@@ -99,9 +99,7 @@ func (w *tenantWorld) drawLimits(shapes []string) bucket.Change {
 		parts = append(parts, fmt.Sprintf(shape, count))
 	}
 	change, err := bucket.ParseChange(strings.Join(parts, "; "))
-	if err != nil {
-		w.Fatal(err)
-	}
+	setup.Must(w, err)
 	return change
 }
 
@@ -133,9 +131,7 @@ func (w *tenantWorld) step() {
 		s.ask("POST", "/mode", form("all", "rules", "mode", mode, "until", "4s"))
 	case 7: // two blocks at once, either of which may be the longer one
 		s.ask("POST", "/block", form("rule", "tenant", "key", key, "until", "6s"))
-		if err := s.node.Block(w.Context(), w.usual, key, time.Duration(3+9*w.Random.IntN(2))*time.Second); err != nil {
-			w.Fatal(err)
-		}
+		setup.Must(w, s.node.Block(w.Context(), w.usual, key, time.Duration(3+9*w.Random.IntN(2))*time.Second))
 		w.judge(key)
 	case 8:
 		if len(w.pages) == 1 {
@@ -199,9 +195,7 @@ func (w *tenantWorld) wasCountedOtherwise(key string) bool {
 
 func (w *tenantWorld) usage(key string) bucket.Usage {
 	usage, err := w.pages[0].node.Usage(w.Context(), w.usual, key)
-	if err != nil {
-		w.Fatal(err)
-	}
+	setup.Must(w, err)
 	return usage
 }
 

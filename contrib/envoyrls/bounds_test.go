@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 const method = rls.RateLimitService_ShouldRateLimit_FullMethodName
@@ -68,14 +69,14 @@ func TestEnvoyCallsAreBounded(t *testing.T) {
 		slow, other := dial(t, listener), dial(t, listener)
 		ask := func() error { return other.Invoke(t.Context(), method, request("d", "a=1"), &rls.RateLimitResponse{}) }
 		for range 1100 { // a call that has ended doesn't count
-			ok(t, ask())
+			setup.Must(t, ask())
 			synctest.Wait()
 		}
 		var last grpc.ClientStream
 		for range 1024 {
 			var err error
 			last, err = slow.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true}, method)
-			ok(t, err)
+			setup.Must(t, err)
 		}
 		synctest.Wait()
 		if err := ask(); status.Code(err) != codes.ResourceExhausted {
@@ -86,7 +87,7 @@ func TestEnvoyCallsAreBounded(t *testing.T) {
 			t.Errorf("RecvMsg() on a slow call = %v after %v, want DeadlineExceeded after 15s", err, time.Since(began))
 		}
 		synctest.Wait()
-		ok(t, ask())
+		setup.Must(t, ask())
 	})
 }
 
@@ -94,13 +95,13 @@ func TestSilentEnvoyConnectionsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener, began := listen(t, service(t, newNode(t), config(t, simple), envoyrls.Options{})), time.Now()
 		silent, err := listener.Dial()
-		ok(t, err)
+		setup.Must(t, err)
 		_, _ = io.Copy(io.Discard, silent)
 		if time.Since(began) != 10*time.Second {
 			t.Errorf("a connection without a handshake was closed after %v, want 10s", time.Since(began))
 		}
 		idle := dial(t, listener)
-		ok(t, idle.Invoke(t.Context(), method, request("d", "a=1"), &rls.RateLimitResponse{}))
+		setup.Must(t, idle.Invoke(t.Context(), method, request("d", "a=1"), &rls.RateLimitResponse{}))
 		time.Sleep(6 * time.Minute)
 		if idle.GetState() == connectivity.Ready {
 			t.Error("the connection is still ready after 6 idle minutes, want closed")
@@ -122,13 +123,13 @@ func TestPendingDescriptorsAreBounded(t *testing.T) {
 			return err
 		}
 		for range 16 {
-			ok(t, ask())
+			setup.Must(t, ask())
 		}
 		if err := ask(); status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("ask() at the bound on descriptors = %v, want ResourceExhausted", err)
 		}
 		time.Sleep(time.Second)
-		ok(t, ask())
+		setup.Must(t, ask())
 		time.Sleep(time.Second)
 	})
 }

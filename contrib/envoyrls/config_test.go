@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket/buckettest"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // ruleTexts returns the text of all rules in a configuration.
@@ -200,7 +201,7 @@ func TestInvalidOption(t *testing.T) {
 
 func TestConfigFilesAreBounded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.yaml")
-	ok(t, os.WriteFile(path, make([]byte, 16<<20+1), 0o600))
+	setup.Must(t, os.WriteFile(path, make([]byte, 16<<20+1), 0o600))
 	if _, err := envoyrls.LoadConfig(path); err == nil || !strings.Contains(err.Error(), "is over 16 MiB") {
 		t.Errorf("LoadConfig(large file) = %v, want an error that it is over 16 MiB", err)
 	}
@@ -210,7 +211,7 @@ func TestLoadConfig(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
 		t.Helper()
-		ok(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		setup.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	if _, err := envoyrls.LoadConfig(dir + "/*.yaml"); err == nil || !strings.Contains(err.Error(), "no file matches") {
 		t.Errorf("LoadConfig(*.yaml) = %v, want an error that no file matches", err)
@@ -222,9 +223,9 @@ func TestLoadConfig(t *testing.T) {
 	write("b.yaml", "{domain: d, descriptors: [{key: b, "+limit+"}]}")
 	write("a.yaml", "{domain: d, descriptors: [{key: a, "+limit+"}]}")
 	write("c.yml", "does not match")
-	ok(t, os.Mkdir(filepath.Join(dir, "e.yaml"), 0o700))
+	setup.Must(t, os.Mkdir(filepath.Join(dir, "e.yaml"), 0o700))
 	c, err := envoyrls.LoadConfig(dir + "/*.yaml")
-	ok(t, err)
+	setup.Must(t, err)
 	if got := ruleTexts(c); got != "d/a: 1 per 1 day fixed aligned\nd/b: 1 per 1 day fixed aligned\n" {
 		t.Errorf("LoadConfig() has rules %q, want d/a and d/b, each 1 per day", got)
 	}
@@ -276,9 +277,7 @@ func FuzzParseConfig(f *testing.F) {
 // A count that is silently ignored would limit nothing, so the service logs it.
 func TestWarningsAreLogged(t *testing.T) {
 	config, err := envoyrls.ParseConfig("c", []byte("domain: d\ndescriptors:\n  - {key: a, rate_limit: {unlimited: true, requests_per_unit: 5}}"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var log strings.Builder
 	if _, err := envoyrls.New(buckettest.New(t), config, envoyrls.Options{Log: slog.New(slog.NewTextHandler(&log, nil))}); err != nil {
 		t.Fatal(err)

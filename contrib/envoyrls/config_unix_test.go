@@ -10,13 +10,14 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // An unreadable file is reported together with the errors of the other files.
 func TestLoadConfigWithDanglingLink(t *testing.T) {
 	dir := t.TempDir()
-	ok(t, os.WriteFile(dir+"/a.yaml", []byte("{domain: d, descriptors: [{}]}"), 0o600))
-	ok(t, os.Symlink("nowhere", dir+"/b.yaml"))
+	setup.Must(t, os.WriteFile(dir+"/a.yaml", []byte("{domain: d, descriptors: [{}]}"), 0o600))
+	setup.Must(t, os.Symlink("nowhere", dir+"/b.yaml"))
 	_, err := envoyrls.LoadConfig(dir + "/*.yaml")
 	if !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("LoadConfig() = %v, want fs.ErrNotExist", err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // step is a request and the text of the expected response.
@@ -265,7 +266,7 @@ func TestModeOfAConfigCoversOwnLimits(t *testing.T) {
 				r.Descriptors[0].Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 5, Unit: envoytype.RateLimitUnit_HOUR}
 				for range 30 {
 					response, err := s.ShouldRateLimit(t.Context(), r)
-					ok(t, err)
+					setup.Must(t, err)
 					if response.OverallCode != rls.RateLimitResponse_OK {
 						refused++
 					}

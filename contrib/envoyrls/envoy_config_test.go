@@ -21,6 +21,8 @@ import (
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // guide holds the blocks of YAML in docs/envoy.md.
@@ -39,9 +41,9 @@ type guide struct {
 func readGuide(t *testing.T) guide {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/envoy.md")
-	ok(t, err)
+	setup.Must(t, err)
 	requestCostRoute, err := os.ReadFile("../../deploy/envoy-route-cost.yaml")
-	ok(t, err)
+	setup.Must(t, err)
 	var blocks []string
 	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		blocks = append(blocks, m[1])
@@ -69,12 +71,12 @@ func readGuide(t *testing.T) guide {
 func parseAsEnvoy[M proto.Message](t *testing.T, text string, m M) M {
 	t.Helper()
 	var value any
-	ok(t, yaml.Unmarshal([]byte(text), &value))
+	setup.Must(t, yaml.Unmarshal([]byte(text), &value))
 	data, err := json.Marshal(value)
-	ok(t, err)
-	ok(t, protojson.Unmarshal(data, m))
+	setup.Must(t, err)
+	setup.Must(t, protojson.Unmarshal(data, m))
 	// Visit each message, because Validate doesn't look into a typed_config.
-	ok(t, protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
+	setup.Must(t, protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
 		if message, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok {
 			if v, ok := message.Interface().(interface{ Validate() error }); ok {
 				return v.Validate()
@@ -91,7 +93,7 @@ func TestGuideConfiguresEnvoySafely(t *testing.T) {
 		t.Error("Envoy would take remote_address from the client's X-Forwarded-For")
 	}
 	var limit filter.RateLimit
-	ok(t, g.manager.HttpFilters[0].GetTypedConfig().UnmarshalTo(&limit))
+	setup.Must(t, g.manager.HttpFilters[0].GetTypedConfig().UnmarshalTo(&limit))
 	service := limit.GetRateLimitService().GetGrpcService()
 	if got := service.GetEnvoyGrpc().GetClusterName(); got != g.cluster.Name {
 		t.Errorf("the filter asks the cluster %q, want %q", got, g.cluster.Name)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // envoy makes the calls that Envoy makes under a configuration. It follows
@@ -46,7 +47,7 @@ func (e envoy) serve(s stream) *rls.RateLimitResponse {
 	var response *rls.RateLimitResponse
 	for _, f := range e.filters {
 		config, err := f.GetTypedConfig().UnmarshalNew()
-		ok(e.T, err)
+		setup.Must(e.T, err)
 		switch config := config.(type) {
 		case *filter.RateLimit:
 			response = e.ask(config, &s, false)
@@ -78,7 +79,7 @@ func (e envoy) hasPerRouteConfig() bool { return len(e.route.TypedPerFilterConfi
 func (e envoy) rateLimits(config *filter.RateLimit) []*route.RateLimit {
 	if e.hasPerRouteConfig() {
 		var perRoute filter.RateLimitPerRoute
-		ok(e.T, e.route.TypedPerFilterConfig["envoy.filters.http.ratelimit"].UnmarshalTo(&perRoute))
+		setup.Must(e.T, e.route.TypedPerFilterConfig["envoy.filters.http.ratelimit"].UnmarshalTo(&perRoute))
 		return perRoute.RateLimits
 	}
 	if len(config.RateLimits) > 0 {
@@ -102,7 +103,7 @@ func (e envoy) ask(config *filter.RateLimit, s *stream, isDone bool) *rls.RateLi
 		return nil
 	}
 	response, err := e.service.ShouldRateLimit(e.Context(), r)
-	ok(e.T, err)
+	setup.Must(e.T, err)
 	return response
 }
 

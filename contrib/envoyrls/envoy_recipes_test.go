@@ -10,6 +10,7 @@ import (
 	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
@@ -108,10 +109,10 @@ func TestMissingLateCostChangesNothing(t *testing.T) {
 			report := request("d", "a=1 shoal_cost=afterwards")
 			expect(t, s, report, "OK: OK 10")
 			_, err := s.ShouldRateLimit(t.Context(), withHits(11, request("d", "a=1 shoal_cost=afterwards")))
-			ok(t, err)
+			setup.Must(t, err)
 			for range 20 {
 				_, err := s.ShouldRateLimit(t.Context(), report)
-				ok(t, err)
+				setup.Must(t, err)
 			}
 			time.Sleep(2 * time.Minute)
 			expect(t, s, request("d", "a=1"), "OK: OK 9")
@@ -133,12 +134,12 @@ func TestRefusalShowsTheLimitThatDenied(t *testing.T) {
 					s := service(t, newNode(t), ruleSource(t, rules), envoyrls.Options{Headers: envoyrls.RateLimitHeaders})
 					for descriptor, used := range map[string]uint32{"short=1": tt.usedOfShort, "day=1": tt.usedOfDay} {
 						_, err := s.ShouldRateLimit(t.Context(), withHits(uint64(used), request("d", descriptor)))
-						ok(t, err)
+						setup.Must(t, err)
 					}
 					r := request("d", descriptors)
 					r.HitsAddend = tt.cost
 					response, err := s.ShouldRateLimit(t.Context(), r)
-					ok(t, err)
+					setup.Must(t, err)
 					if got, want := xRateLimit(response), "0 of 100, reset in 24h0m0s"; got != want {
 						t.Errorf("Envoy shows %s, want %s", got, want)
 					}

@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // recorder is a node that records its calls. take can replace the decisions of the node.
@@ -85,7 +86,7 @@ func TestFailedRefund(t *testing.T) {
 	s := service(t, l, config(t, simple), envoyrls.Options{RefundDenied: true})
 	for range 3 {
 		_, err := s.ShouldRateLimit(t.Context(), request("d", "a=1"))
-		ok(t, err)
+		setup.Must(t, err)
 	}
 	expect(t, s, request("d", "a=1, a=2"), "OVER_LIMIT: OVER_LIMIT 0, OK 3")
 	if l.refunds != 1 {

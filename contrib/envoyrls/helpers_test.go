@@ -55,21 +55,21 @@ func service(t *testing.T, l bucket.Limiter, source envoyrls.Source, options env
 	t.Helper()
 	options.Log = cmp.Or(options.Log, setup.Log(t))
 	s, err := envoyrls.New(l, source, options)
-	ok(t, err)
+	setup.Must(t, err)
 	return s
 }
 
 func config(t *testing.T, text string, options ...bucket.RuleOption) *envoyrls.Config {
 	t.Helper()
 	c, err := envoyrls.ParseConfig("config.yaml", []byte(text), options...)
-	ok(t, err)
+	setup.Must(t, err)
 	return c
 }
 
 func ruleSource(t *testing.T, text string) envoyrls.Source {
 	t.Helper()
 	set, err := rules.Parse("rules.yaml", []byte(text))
-	ok(t, err)
+	setup.Must(t, err)
 	return envoyrls.Rules(func() *rules.Set { return set })
 }
 
@@ -78,12 +78,5 @@ func expect(t *testing.T, s *envoyrls.Service, r *rls.RateLimitRequest, want str
 	t.Helper()
 	if got := text(s.ShouldRateLimit(t.Context(), r)); got != want {
 		t.Errorf("ShouldRateLimit(%s, %v):\n got %s\nwant %s", r.Domain, r.Descriptors, got, want)
-	}
-}
-
-func ok(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Each call counts as one decision, even if it only peeks, or needs a correction afterwards.
@@ -29,7 +30,7 @@ func TestCallCountsOnce(t *testing.T) {
 				expect(t, s, peek, denied)
 			}
 			_, err := s.ShouldRateLimit(t.Context(), tooCostly)
-			ok(t, err)
+			setup.Must(t, err)
 
 			got := map[cluster.Outcome]int64{}
 			for _, d := range node.Metrics().Decisions {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // serve returns a function that asks the service over gRPC. Like Envoy, it sends bytes that aren't
@@ -28,7 +29,7 @@ func serve(t *testing.T, s *envoyrls.Service, options ...grpc.ServerOption) func
 	conn := dial(t, listen(t, s, options...))
 	return func(r *rls.RateLimitRequest) string {
 		encoded, err := proto.Marshal(r)
-		ok(t, err)
+		setup.Must(t, err)
 		raw, response := &emptypb.Empty{}, &rls.RateLimitResponse{}
 		raw.ProtoReflect().SetUnknown(bytes.ReplaceAll(encoded, []byte("¿?"), []byte("\xff\xfe\xc0")))
 		return text(response, conn.Invoke(t.Context(), rls.RateLimitService_ShouldRateLimit_FullMethodName, raw, response))
@@ -46,7 +47,7 @@ func listen(t *testing.T, s *envoyrls.Service, options ...grpc.ServerOption) *bu
 func dial(t *testing.T, listener *bufconn.Listener) *grpc.ClientConn {
 	conn, err := grpc.NewClient("passthrough:///shoal", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
-	ok(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }

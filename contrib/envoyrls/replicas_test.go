@@ -63,16 +63,16 @@ func start(t *testing.T, host, envoy *simnet.Host, source envoyrls.Source) *repl
 		Network:  host,
 		Log:      setup.Log(t),
 	})
-	ok(t, err)
+	setup.Must(t, err)
 	r := &replica{Node: node, host: host, server: grpc.NewServer()}
 	envoyrls.Register(r.server, service(t, node, source, envoyrls.Options{RefundDenied: true}))
 	listener, err := host.Listen(":8081")
-	ok(t, err)
+	setup.Must(t, err)
 	go r.server.Serve(listener) // returns after Stop
 	conn, err := grpc.NewClient("passthrough:///"+host.Addr()+":8081",
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return envoy.Dial(ctx, addr) }))
-	ok(t, err)
+	setup.Must(t, err)
 	r.client = rls.NewRateLimitServiceClient(conn)
 	t.Cleanup(func() {
 		conn.Close()
@@ -132,7 +132,7 @@ func TestLimitsOverReplicas(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		for i := range 60 {
 			answer, err := all[i%3].ask(t, "tenant=x, remote_address=c")
-			ok(t, err)
+			setup.Must(t, err)
 			if answer[:3] == "OK:" {
 				passed["tenant=x, remote_address=c"]++
 			}
@@ -161,7 +161,7 @@ func TestLostNegativeHitsAreCounted(t *testing.T) {
 					r := withHits(hits, request("edge", fmt.Sprint("tenant=", i)))
 					r.Descriptors[0].IsNegativeHits = areNegative
 					response, err := survivor.client.ShouldRateLimit(t.Context(), r)
-					ok(t, err)
+					setup.Must(t, err)
 					remaining += int64(response.Statuses[0].LimitRemaining)
 				}
 				return remaining
@@ -215,7 +215,7 @@ func TestErrorsOverGRPC(t *testing.T) {
 		if _, err := r.client.ShouldRateLimit(t.Context(), request("", "a=1")); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("ShouldRateLimit(no domain) = %v, want InvalidArgument", err)
 		}
-		ok(t, r.Close())
+		setup.Must(t, r.Close())
 		for _, descriptors := range []string{"remote_address=a", "nothing=limits"} { // the failure policy decides
 			if answer, err := r.ask(t, descriptors); !strings.HasPrefix(answer, "OK: OK") {
 				t.Errorf("ask(%s) after Close = %s, %v; want OK", descriptors, answer, err)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // FuzzRequest sends any request of a proxy. The request is invalid, or each descriptor gets a
@@ -21,9 +22,7 @@ func FuzzRequest(f *testing.F) {
 	seed.Descriptors[1].Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 5, Unit: 1}
 	seed.Descriptors[2].HitsAddend, seed.Descriptors[2].IsNegativeHits = wrapperspb.UInt64(3), true
 	b, err := proto.Marshal(seed)
-	if err != nil {
-		f.Fatal(err)
-	}
+	setup.Must(f, err)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := new(rls.RateLimitRequest)
@@ -35,7 +34,7 @@ func FuzzRequest(f *testing.F) {
 		if status.Code(err) == codes.InvalidArgument {
 			return
 		}
-		ok(t, err)
+		setup.Must(t, err)
 		if _, err := proto.Marshal(response); err != nil || len(response.Statuses) != len(r.Descriptors) || node.Metrics().Panics > 0 {
 			t.Errorf("ShouldRateLimit(%v) = %v (Marshal error %v), want a valid response with a status per descriptor, and no panic", r, response, err)
 		}

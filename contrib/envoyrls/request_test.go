@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Each descriptor is decided, whatever the others are.
@@ -70,7 +71,7 @@ func TestRulesFollowTheFile(t *testing.T) {
 	} {
 		var err error
 		set, err = rules.Parse("rules.yaml", []byte(c.file))
-		ok(t, err)
+		setup.Must(t, err)
 		expect(t, s, request("edge", "user=ann"), c.want)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // checkResponse compares whole responses. The request and the response are in the protocol's JSON.
@@ -22,10 +23,10 @@ func checkResponse(t *testing.T, s *envoyrls.Service, ask, want string) {
 	t.Helper()
 	var r rls.RateLimitRequest
 	var w rls.RateLimitResponse
-	ok(t, protojson.Unmarshal([]byte(ask), &r))
-	ok(t, protojson.Unmarshal([]byte(want), &w))
+	setup.Must(t, protojson.Unmarshal([]byte(ask), &r))
+	setup.Must(t, protojson.Unmarshal([]byte(want), &w))
 	got, err := s.ShouldRateLimit(t.Context(), &r)
-	ok(t, err)
+	setup.Must(t, err)
 	if !proto.Equal(got, &w) {
 		t.Errorf("ShouldRateLimit(%s):\n got %s\nwant %s", ask, protojson.Format(got), protojson.Format(&w))
 	}
@@ -118,7 +119,7 @@ func TestHeaders(t *testing.T) {
 			s := service(t, newNode(t), config(t, text), envoyrls.Options{Headers: c.headers})
 			for _, step := range c.steps {
 				response, err := s.ShouldRateLimit(t.Context(), request("d", step[0]))
-				ok(t, err)
+				setup.Must(t, err)
 				var fields []string
 				for _, h := range response.ResponseHeadersToAdd {
 					fields = append(fields, h.Key+": "+h.Value)
@@ -152,18 +153,18 @@ descriptors:
 			metadata(`{"service": {"name": "two", "more": "yes"}, "first": 2}`),
 		} {
 			var r rls.RateLimitRequest
-			ok(t, protojson.Unmarshal([]byte(ask), &r))
+			setup.Must(t, protojson.Unmarshal([]byte(ask), &r))
 			response, err := s.ShouldRateLimit(t.Context(), &r)
-			ok(t, err)
+			setup.Must(t, err)
 			w := proto.CloneOf(response.DynamicMetadata)
-			ok(t, protojson.Unmarshal([]byte(want), w))
+			setup.Must(t, protojson.Unmarshal([]byte(want), w))
 			if !proto.Equal(response.DynamicMetadata, w) {
 				t.Errorf("DynamicMetadata = %s\nwant %s", protojson.Format(response.DynamicMetadata), want)
 			}
 		}
 		plain := service(t, newNode(t), config(t, simple), envoyrls.Options{Metadata: true})
 		response, err := plain.ShouldRateLimit(t.Context(), request("d", "a=1"))
-		ok(t, err)
+		setup.Must(t, err)
 		if m := response.DynamicMetadata.Fields; len(m) != 2 {
 			t.Errorf("DynamicMetadata of a simple request = %v, want 2 fields", m)
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/envoyrls"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // The table in test/conformance has what Envoy's service shares with the other frontends.
@@ -31,7 +32,7 @@ import (
 func parse(t *testing.T, text string) *rules.Set {
 	t.Helper()
 	set, err := rules.Parse("rules.yaml", []byte(text))
-	ok(t, err)
+	setup.Must(t, err)
 	return set
 }
 
@@ -84,7 +85,7 @@ func TestLimitOfADescriptorKeepsTheModeOfTheRule(t *testing.T) {
 		r := request("edge", descriptor)
 		r.Descriptors[0].Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 1, Unit: envoytype.RateLimitUnit_YEAR}
 		_, err := s.ShouldRateLimit(t.Context(), r)
-		ok(t, err)
+		setup.Must(t, err)
 		expect(t, s, r, want)
 	}
 }
@@ -271,7 +272,7 @@ func TestResetUnderALimitOfZero(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for descriptor, want := range map[string]int64{"a=1": 50, "b=1": 31*86400 - 10, "c=1": 3600} {
 			response, err := s.ShouldRateLimit(t.Context(), request("d", descriptor))
-			ok(t, err)
+			setup.Must(t, err)
 			if got := response.Statuses[0].DurationUntilReset.Seconds; got != want || len(response.ResponseHeadersToAdd) > 0 {
 				t.Errorf("ShouldRateLimit(%s) = %v, want a reset in %d s and no headers", descriptor, response, want)
 			}
@@ -299,11 +300,11 @@ func TestHealth(t *testing.T) {
 				t.Errorf("Check(%q) = %v, %v; want %s", name, answer, err, want)
 			}
 		}
-		ok(t, node.WaitReady(t.Context()))
+		setup.Must(t, node.WaitReady(t.Context()))
 		check("", "SERVING OK")
 		check("ratelimit", "SERVING OK")
 		check("other", "UNKNOWN NotFound")
-		ok(t, node.Close())
+		setup.Must(t, node.Close())
 		check("", "NOT_SERVING OK")
 
 		own := grpc.NewServer()

@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/fibermw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func TestKeyFunctionLeavesTheBodyToTheHandler(t *testing.T) {
@@ -156,7 +157,7 @@ func TestUnreadBodyIsNotDecompressed(t *testing.T) {
 		conn := s.dial()
 		fmt.Fprint(conn, requestText("POST /", bomb, "Content-Encoding: gzip", "Expect: 100-continue", fmt.Sprint("Content-Length: ", len(bomb))))
 		_, err := io.ReadAll(conn)
-		must(t, err)
+		setup.Must(t, err)
 	}
 	runtime.ReadMemStats(&after)
 	if got := after.TotalAlloc - before.TotalAlloc; got >= size {

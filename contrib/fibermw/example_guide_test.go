@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/fibermw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // These tests run the code of docs/frameworks.md.
@@ -93,7 +94,7 @@ func TestShutdownWaitsForTheCostOfAHandler(t *testing.T) {
 			response.Body.Close()
 		}
 	})
-	must(t, serve(ctx, "127.0.0.1:0", s.node, s.App))
+	setup.Must(t, serve(ctx, "127.0.0.1:0", s.node, s.App))
 	if got := used.Load(); got != 30 || strings.Contains(s.log.String(), "WARN") {
 		t.Errorf("%d tokens are used when serve returns, and the log has %q; want 30, and no warning", got, &s.log)
 	}

@@ -35,13 +35,6 @@ func newService(t *testing.T, config ...fiber.Config) *service {
 	return &service{T: t, App: fiber.New(config...), node: setup.Node(t, cluster.Config{})}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (s *service) limits(key httpmw.Key, options ...httpmw.Option) *httpmw.Limits {
 	return httpmw.New(s.node, key, append(options, httpmw.Log(slog.New(slog.NewTextHandler(&s.log, nil))))...)
 }
@@ -52,7 +45,7 @@ func everybody() httpmw.Key { return httpmw.Const("everybody") }
 // used returns the tokens that everybody has used under a rule.
 func (s *service) used(rule *bucket.Rule) int64 {
 	d, err := s.node.Peek(s.Context(), rule, "everybody", 0)
-	must(s.T, err)
+	setup.Must(s.T, err)
 	return d.Limit.Capacity() - d.Remaining
 }
 
@@ -66,7 +59,7 @@ func (s *service) expectUsed(rule *bucket.Rule, want int64) {
 func (s *service) serveOn(network, address string) {
 	s.listen.Do(func() {
 		listener, err := net.Listen(network, address)
-		must(s.T, err)
+		setup.Must(s.T, err)
 		s.address = listener.Addr()
 		var server sync.WaitGroup
 		server.Go(func() { _ = s.Listener(listener, fiber.ListenConfig{DisableStartupMessage: true}) })
@@ -80,7 +73,7 @@ func (s *service) serveOn(network, address string) {
 func (s *service) dial() net.Conn {
 	s.serveOn("tcp", "127.0.0.1:0")
 	conn, err := net.Dial(s.address.Network(), s.address.String())
-	must(s.T, err)
+	setup.Must(s.T, err)
 	s.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -102,13 +95,13 @@ func (s *service) do(line, body string, headers ...string) response {
 	conn := s.dial()
 	defer conn.Close()
 	_, err := io.WriteString(conn, requestText(line, body, headers...))
-	must(s.T, err)
+	setup.Must(s.T, err)
 	all, err := io.ReadAll(conn)
-	must(s.T, err)
+	setup.Must(s.T, err)
 	w, err := http.ReadResponse(bufio.NewReader(strings.NewReader(string(all))), nil)
-	must(s.T, err)
+	setup.Must(s.T, err)
 	text, err := io.ReadAll(w.Body)
-	must(s.T, err)
+	setup.Must(s.T, err)
 	return response{w.StatusCode, w.Header, string(text)}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/fibermw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func returns(err error) fiber.Handler { return func(fiber.Ctx) error { return err } }
@@ -129,7 +130,7 @@ func slotRule() *bucket.Rule { return bucket.MustRule("slots", "1 concurrent") }
 
 func (s *service) hasFreeSlot() bool {
 	release, d, err := s.node.Acquire(s.Context(), slotRule(), "everybody")
-	must(s.T, err)
+	setup.Must(s.T, err)
 	if d.Allowed {
 		release()
 	}
@@ -248,7 +249,7 @@ func TestUpgradeThatClosesFreesItsSlot(t *testing.T) {
 		conn := s.dial()
 		fmt.Fprint(conn, request)
 		_, err := io.ReadAll(conn)
-		must(t, err)
+		setup.Must(t, err)
 		if !s.hasFreeSlot() {
 			t.Errorf("%q: the connection is closed, but still has its slot", request)
 		}
@@ -273,7 +274,7 @@ func TestFailedUpgradeFreesItsSlot(t *testing.T) {
 	conn := s.dial().(*net.TCPConn)
 	fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: example.com\r\nConnection: Upgrade\r\n\r\n")
 	<-arrived
-	must(t, conn.SetLinger(0))
+	setup.Must(t, conn.SetLinger(0))
 	conn.Close()
 	s.await("the slot is free", func() bool {
 		runtime.GC()

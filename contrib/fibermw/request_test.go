@@ -21,6 +21,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/fibermw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // sendKey answers with the key under which the request was counted.
@@ -34,7 +35,7 @@ const (
 // fasthttp deletes Transfer-Encoding after an empty chunked body, and moves the last line into its place.
 func TestClientCannotChooseItsAddress(t *testing.T) {
 	forwarded, err := httpmw.NewAddress(httpmw.AddressConfig{TrustedHops: 1, Header: "Forwarded"})
-	must(t, err)
+	setup.Must(t, err)
 	for name, tt := range map[string]struct {
 		key     httpmw.Key
 		body    string
@@ -79,7 +80,7 @@ func TestUnreadableRequestChargesNobody(t *testing.T) {
 	conn := s.dial()
 	fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
 	_, err := io.ReadAll(conn)
-	must(t, err)
+	setup.Must(t, err)
 	if s.used(rule) != 1 || runs.Load() != 1 {
 		t.Errorf("a valid request without headers has used %d tokens in %d runs, want 1 and 1", s.used(rule), runs.Load())
 	}
@@ -125,10 +126,10 @@ func TestRepeatedHeaders(t *testing.T) {
 
 func TestAddressOverUnixSocket(t *testing.T) {
 	dir, err := os.MkdirTemp("", "") // the path of t.TempDir may be too long for a socket
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	address, err := httpmw.NewAddress(httpmw.AddressConfig{TrustUnix: true})
-	must(t, err)
+	setup.Must(t, err)
 	s := newService(t)
 	s.Get("/", fibermw.Middleware(s.limits(address).Rule("api", "5/hour")), sendKey)
 	s.serveOn("unix", filepath.Join(dir, "s"))

@@ -52,9 +52,7 @@ func TestOwnLimitsTakeBoundedMemory(t *testing.T) {
 	const callsToFill, maxGrowth = 20_000, 2 << 20
 	node := setup.Node(t, cluster.Config{MaxMemory: 8 << 20})
 	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(bucket.MustRule("api", "10/day")), Token: credential.New(token)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	s := &server{T: t, Handler: handler}
 	var filled int64
 	calls := size.Of(20_000, 20_000, 1_000_000)

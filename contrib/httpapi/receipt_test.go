@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -24,9 +25,7 @@ type account struct {
 
 func accountAt(c *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string) account {
 	handler, err := httpapi.New(r.Node, httpapi.Options{Rule: httpapi.Rules(rule), Token: credential.New(token)})
-	if err != nil {
-		c.Fatal(err)
-	}
+	setup.Must(c, err)
 	return account{&server{T: c.T, Handler: handler, node: r.Node}, key}
 }
 
@@ -60,16 +59,12 @@ func (s *server) receiptOf(w *httptest.ResponseRecorder) string {
 
 // change makes an override, and lets it reach all replicas. A nil rule stands for all rules.
 func (s *server) change(rule *bucket.Rule, change string) {
-	if err := operator.Change(s.node, rule, change); err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, operator.Change(s.node, rule, change))
 	time.Sleep(2 * time.Second)
 }
 
 func (s *server) endChanges() {
-	if err := operator.EndAll(s.node); err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, operator.EndAll(s.node))
 	time.Sleep(2 * time.Second)
 }
 

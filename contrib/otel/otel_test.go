@@ -23,9 +23,7 @@ func node(t *testing.T, name string) *cluster.Node { return setup.Node(t, cluste
 // collect returns every point as name{attributes} unit value.
 func collect(t *testing.T, reader *metric.ManualReader) string {
 	var all metricdata.ResourceMetrics
-	if err := reader.Collect(t.Context(), &all); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, reader.Collect(t.Context(), &all))
 	var text strings.Builder
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
@@ -55,9 +53,7 @@ func TestMetricsOfTwoNodes(t *testing.T) {
 	provider := metric.NewMeterProvider(metric.WithReader(reader))
 	for _, n := range []*cluster.Node{a, b} {
 		registration, err := otel.Register(provider, n)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		defer registration.Unregister()
 	}
 	rule := bucket.MustRule("login", "2/hour")

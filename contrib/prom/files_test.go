@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-dev/shoal/contrib/prom"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // exported returns the names of all metrics.
@@ -28,9 +29,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 	names := exported(t)
 	for _, file := range []string{"dashboard.json", "alerts.yaml"} {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		shown := map[string]bool{}
 		for _, name := range regexp.MustCompile(`\bshoal_\w+`).FindAllString(string(text), -1) {
 			for _, suffix := range []string{"_bucket", "_sum", "_count"} {

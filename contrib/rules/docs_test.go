@@ -6,14 +6,13 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func TestFileOfTheDocs(t *testing.T) {
 	const name = "../../docs/rules-file.md"
 	page, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	file := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(page)
 	if file == nil {
 		t.Fatalf("%s has no rules file", name)

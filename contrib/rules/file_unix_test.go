@@ -16,24 +16,19 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Kubernetes changes the files of a ConfigMap by another symbolic link.
 func TestSymbolicLinks(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"one": "rules: {a: 1/day}", "two": "rules: {a: 2/day}"} {
-		if err := errors.Join(os.Mkdir(filepath.Join(dir, name), 0o700), os.WriteFile(filepath.Join(dir, name, "rules.yaml"), []byte(text), 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, errors.Join(os.Mkdir(filepath.Join(dir, name), 0o700), os.WriteFile(filepath.Join(dir, name, "rules.yaml"), []byte(text), 0o600)))
 	}
 	data, path := filepath.Join(dir, "..data"), filepath.Join(dir, "rules.yaml")
-	if err := errors.Join(os.Symlink("one", data), os.Symlink(filepath.Join("..data", "rules.yaml"), path)); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, errors.Join(os.Symlink("one", data), os.Symlink(filepath.Join("..data", "rules.yaml"), path)))
 	f := open(t, path, rules.Options{})
-	if err := errors.Join(os.Symlink("two", data+"_tmp"), os.Rename(data+"_tmp", data), f.Reload()); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, errors.Join(os.Symlink("two", data+"_tmp"), os.Rename(data+"_tmp", data), f.Reload()))
 	if got := rule(t, f, "a").Capacity(); got != 2 {
 		t.Errorf("Capacity() after the swap = %d, want 2", got)
 	}
@@ -88,9 +83,7 @@ func TestRuleDuringReloads(t *testing.T) {
 
 func TestLoadNeedsPermission(t *testing.T) {
 	locked := write(t, "rules: {a: 1/day}")
-	if err := os.Chmod(locked, 0); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.Chmod(locked, 0))
 	if _, err := rules.Load(locked); os.Geteuid() != 0 && !errors.Is(err, fs.ErrPermission) {
 		t.Errorf("Load(file with mode 0) = %v, want fs.ErrPermission", err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // write makes a file in a temporary directory, and returns the path.
@@ -26,9 +27,7 @@ func write(t testing.TB, text string) string {
 
 func rewrite(t testing.TB, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 // lines returns the text of all rules in a set.
@@ -43,15 +42,11 @@ func lines(set *rules.Set) string {
 // TestExampleFile reads the file in the package comment.
 func TestExampleFile(t *testing.T) {
 	f, err := parser.ParseFile(token.NewFileSet(), "rules.go", nil, parser.ParseComments|parser.PackageClauseOnly)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	_, text, _ := strings.Cut(f.Doc.Text(), "\n\n\trules:")
 	text, _, _ = strings.Cut("\trules:"+text, "\nThe name of a rule")
 	set, err := rules.Parse("example", []byte(strings.ReplaceAll(text, "\t", "")))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	want := `api: 100 per 1 second burst 200; slack 20
 webhook: 5 per 100ms; penalty 20 per 1 hour fixed; policy allow
 login: 5 per 1 second; daily = 100 per 1 day calendar; policy deny; mode shadow
@@ -101,9 +96,7 @@ func TestForms(t *testing.T) {
 
 func TestSetRule(t *testing.T) {
 	set, err := rules.Load(write(t, "rules:\n  a: 5 per 100ms\n  b: 6 per 100ms"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	rule, ok := set.Rule("b")
 	if !ok || rule.Name() != "b" || !slices.Equal(rule.Limits(), []bucket.Limit{{Count: 6, Per: 100 * time.Millisecond}}) {
 		t.Errorf("Rule(b) = %v, %v; want b with 6 per 100ms", rule, ok)
@@ -122,9 +115,7 @@ func TestRuleWithoutAllocations(t *testing.T) {
 
 func BenchmarkFileRule(b *testing.B) {
 	f, err := rules.Open("testdata/shop.yaml", rules.Options{Interval: -1})
-	if err != nil {
-		b.Fatal(err)
-	}
+	setup.Must(b, err)
 	defer f.Close()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
@@ -140,9 +131,7 @@ func TestTenThousandRules(t *testing.T) {
 		fmt.Fprintf(&b, "  rule-%d: 5/second; %d/hour; policy deny; mode shadow\n", i, i)
 	}
 	set, err := rules.Parse("f", []byte(b.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	if last, _ := set.Rule("rule-9999"); len(set.Names()) != 10_000 || last.Limits()[1].Count != 9999 {
 		t.Errorf("parsed %d rules, the last being %v; want 10000, with a last count of 9999", len(set.Names()), last)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/backchannel"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // good and bad return logins of a user that take a second.
@@ -156,9 +157,7 @@ func TestGoodLoginsQueueAfterReset(t *testing.T) {
 		h := s.wrap(respond, logins())
 		s.wantAll(5, h, bad("v"), wrong)
 		s.want(h, good("v"), denied)
-		if err := s.node.Reset(s.t.Context(), logins().Rule, "v"); err != nil {
-			s.t.Fatal(err)
-		}
+		setup.Must(s.t, s.node.Reset(s.t.Context(), logins().Rule, "v"))
 		s.wantAll(12, h, good("v"), ok)
 	})
 }

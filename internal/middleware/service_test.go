@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/middleware/keyfunc"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Within a service, one name has one text.
@@ -78,9 +79,7 @@ func TestReportsAreShort(t *testing.T) {
 func TestRegisteredRulesAreBounded(t *testing.T) {
 	s := newService(t)
 	for i := range 2 * maxRules {
-		if err := s.Register(bucket.MustRule(fmt.Sprint("tenant ", i), "5/hour"), everybody.Source); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, s.Register(bucket.MustRule(fmt.Sprint("tenant ", i), "5/hour"), everybody.Source))
 	}
 	if len(s.rules) != maxRules {
 		t.Errorf("the service keeps %d rules, want %d", len(s.rules), maxRules)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -39,9 +40,7 @@ func floodWithLateCost(s *sim.Cluster, owner *sim.Replica, rule *bucket.Rule, in
 func peekFirst(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key string, requests int, cost int64) (passed int) {
 	for range requests {
 		d, err := r.Peek(s.Context(), rule, key, 1)
-		if err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, err)
 		if d.Allowed {
 			passed++
 			chargeAfterwards(s, r, rule, key, cost)

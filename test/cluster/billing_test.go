@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -232,9 +233,7 @@ func (b *billing) check(kind string, accounts []*account, budget billingError) {
 	var served int64
 	for _, a := range accounts {
 		u, err := b.Any().Usage(b.Context(), a.rule, a.key)
-		if err != nil {
-			b.Fatal(err)
-		}
+		setup.Must(b, err)
 		excess := u.Limits[0].Used - a.served.Load()
 		got.over += max(0, excess)
 		got.under += max(0, -excess)

@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -213,9 +214,7 @@ func (b *books) buy(c *cell, requests *sync.WaitGroup) {
 func (b *books) check(c *cell, began, ended time.Time) {
 	got, err := b.Any().Usage(b.Context(), c.rule, c.key)
 	want, errReference := b.reference.Usage(b.Context(), c.exact, c.key)
-	if err := errors.Join(err, errReference); err != nil {
-		b.Fatal(err)
-	}
+	setup.Must(b, errors.Join(err, errReference))
 	over, under := c.tolerance(began, ended)
 	if excess := got.Limits[0].Used - want.Limits[0].Used; excess > over || -excess > under {
 		b.Errorf("%v: %d used, want %d, or up to %d more or %d less", c, got.Limits[0].Used, want.Limits[0].Used, over, under)

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/grpcmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -79,9 +80,7 @@ func TestNoDeadlineOpensTheMiddleware(t *testing.T) {
 			key := owner.KeyOf(rule, 0)
 			if _, concurrent := rule.Concurrent(); concurrent {
 				release, _, err := owner.AcquireWait(s.Context(), rule, key)
-				if err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, err)
 				defer release()
 			} else if err := owner.Block(s.Context(), rule, key, 24*time.Hour); err != nil {
 				s.Fatal(err)

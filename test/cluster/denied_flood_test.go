@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -160,9 +161,7 @@ func TestWhatARepeatedRefusalSkips(t *testing.T) {
 			for range 5 {
 				var err error
 				all, err = requester.TakeAll(s.Context(), []bucket.Charge{{Rule: first, Key: key, Tokens: tokens}, {Rule: second, Key: key, Tokens: 1}})
-				if err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, err)
 			}
 			return all
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -41,15 +42,11 @@ func TestCloseWarnsAboutDroppedQuotas(t *testing.T) {
 					s.Settle()
 				}
 				replicas, rule := slices.Clone(s.Replicas), bucket.MustRule("quota", c.limit)
-				if err := replicas[0].WaitReady(s.Context()); err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, replicas[0].WaitReady(s.Context()))
 				for key := range 100 {
 					replicas[0].MustTake(rule, strconv.Itoa(key), 5)
 				}
-				if err := replicas[0].Block(s.Context(), rule, "blocked", time.Minute); err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, replicas[0].Block(s.Context(), rule, "blocked", time.Minute))
 				c.leave(s)
 
 				dropped := 0

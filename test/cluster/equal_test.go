@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -253,9 +254,7 @@ func (p *pair) take(requester *sim.Replica, rule *bucket.Rule, key string, token
 	many := requester.MustTake(rule, key, tokens)
 	p.record("take %d at %s, %v: %+v", rule, key, tokens, requester.Name(), time.Since(began), many)
 	one, err := p.one.Peek(p.Context(), rule, key, tokens)
-	if err != nil {
-		p.Fatal(err)
-	}
+	setup.Must(p, err)
 	p.count++
 	if !one.Allowed {
 		p.denied++
@@ -302,9 +301,7 @@ func (p *pair) reset(requester *sim.Replica, rule *bucket.Rule, key string) {
 	for errors.Is(err, bucket.ErrNoOwner) { // the owner has crashed
 		err = requester.Reset(p.Context(), rule, key)
 	}
-	if err != nil {
-		p.Fatal(err)
-	}
+	setup.Must(p, err)
 	p.one.MustReset(rule, key)
 	p.refilled[rule.Name()+key] = refill{requester, time.Now()}
 }

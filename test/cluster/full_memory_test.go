@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -166,9 +167,7 @@ func (f *flood) fill(rule *bucket.Rule) (keys []string) {
 
 func (f *flood) isShared(rule *bucket.Rule, key string) bool {
 	usage, err := f.owner.Usage(f.s.Context(), rule, key)
-	if err != nil {
-		f.s.Fatal(err)
-	}
+	setup.Must(f.s, err)
 	return usage.Shared
 }
 
@@ -214,7 +213,5 @@ func chargeAfterwards(s *sim.Cluster, r *sim.Replica, rule *bucket.Rule, key str
 	if errors.Is(err, bucket.ErrNoDebt) {
 		_, err = r.TakeAtMost(s.Context(), rule, key, cost)
 	}
-	if err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, err)
 }

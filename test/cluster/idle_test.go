@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -20,9 +21,7 @@ import (
 func TestIdleStandaloneReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, err := cluster.Start(t.Context(), cluster.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		defer node.Close()
 		if _, err := node.Take(t.Context(), bucket.MustRule("api", "10/second"), "alice", 1); err != nil {
 			t.Fatal(err)

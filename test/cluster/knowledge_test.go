@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -72,9 +73,7 @@ func useUpAndBlock(s *sim.Cluster, owner *sim.Replica) map[loadRequest]bucket.Re
 			rule := bucket.MustRule(fmt.Sprint("quota ", len(reasons)), quota+policy)
 			usedUp, blocked := owner.KeyOf(rule, 0), owner.KeyOf(rule, 1)
 			owner.MustTake(rule, usedUp, 1000)
-			if err := owner.Block(s.Context(), rule, blocked, time.Hour); err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, owner.Block(s.Context(), rule, blocked, time.Hour))
 			reasons[loadRequest{rule, usedUp}], reasons[loadRequest{rule, blocked}] = bucket.ByLimit, bucket.ByBlock
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -78,9 +79,7 @@ func TestHealthyClusterHasNoWarnings(t *testing.T) {
 		},
 		"health checks connect": func(s *sim.Cluster, first []*sim.Replica) []*sim.Replica {
 			conn, err := s.Host(99).Dial(s.Context(), first[0].Address())
-			if err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, err)
 			_ = conn.Close()
 			return nil
 		},

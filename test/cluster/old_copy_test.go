@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -26,9 +27,7 @@ func TestOldCopyOverrulesNoCurrentOne(t *testing.T) {
 					owner.MustTake(rule, usedUp, 2)
 					time.Sleep(100 * time.Millisecond)
 				}
-				if err := owner.Block(s.Context(), rule, blocked, time.Hour); err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, owner.Block(s.Context(), rule, blocked, time.Hour))
 				owner.MustTake(rule, nearlyUsedUp, 95)
 				time.Sleep(time.Second)
 				s.Kill(owner)

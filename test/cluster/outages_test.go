@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -71,9 +72,7 @@ func TestLoneSurvivorKeepsBlocks(t *testing.T) {
 		s.Settle()
 		rule := bucket.MustRule("api", "60/minute")
 		for i := range 100 {
-			if err := survivor.Block(s.Context(), rule, fmt.Sprint(i), time.Hour); err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, survivor.Block(s.Context(), rule, fmt.Sprint(i), time.Hour))
 		}
 		time.Sleep(time.Second)
 		s.Crash(dying[0])

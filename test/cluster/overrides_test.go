@@ -7,14 +7,13 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
 func switchOff(s *sim.Cluster, r *sim.Replica, lasts time.Duration) (id string, replicas int) {
 	result, err := r.Override(s.Context(), cluster.Override{Rule: "api", AllKeys: true, Change: "mode off", Until: time.Now().Add(lasts), By: "alice"})
-	if err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, err)
 	return result.ID, result.Replicas
 }
 
@@ -82,9 +81,7 @@ func TestOldSnapshotRevivesNoOverride(t *testing.T) {
 		s.Start(1, saved(volume))
 		s.Settle()
 		late := s.Start(1, saved(parked))[0]
-		if err := late.WaitReady(s.Context()); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, late.WaitReady(s.Context()))
 		wantMode(s, "5/minute", bucket.Enforce, s.Replicas...)
 	})
 }
@@ -95,9 +92,7 @@ func TestJoinerHasTheOverridesWhenReady(t *testing.T) {
 		switchOff(s, s.Replicas[0], time.Hour)
 		for range 3 {
 			joiner := s.Start(1)[0]
-			if err := joiner.WaitReady(s.Context()); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, joiner.WaitReady(s.Context()))
 			wantMode(s, "5/minute", bucket.Off, joiner)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -130,9 +131,7 @@ func TestBlockAndResetAcrossPeriods(t *testing.T) {
 		monthly, daily := monthlyAndDailyPlans()
 		r.MustTake(monthly, "ann", 100)
 		r.MustTake(daily, "ann", 10)
-		if err := r.Block(s.Context(), monthly, "ann", time.Hour); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, r.Block(s.Context(), monthly, "ann", time.Hour))
 		if d := r.MustTake(daily, "ann", 1); d.Reason != bucket.ByBlock {
 			s.Errorf("Take() under the other plan = %+v, want a denial by the block", d)
 		}

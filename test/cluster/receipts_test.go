@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -127,9 +128,7 @@ func TestReceiptOfARepeat(t *testing.T) {
 				ofRepeat, errRepeat := first.settleAt(s, b, 70)
 				next := [2]receiptText{ofUse, ofRepeat}
 				_, errRefund := next[order[0]].settleAt(s, c, 0)
-				if err := errors.Join(errUse, errRepeat, errRefund); err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, errors.Join(errUse, errRepeat, errRefund))
 				if _, err := next[order[1]].settleAt(s, a, 0); !errors.Is(err, bucket.ErrUsedReceipt) {
 					s.Errorf("the second refund = %v, want ErrUsedReceipt", err)
 				}
@@ -147,9 +146,7 @@ func TestReceiptOfARepeatAtTheFirstReplica(t *testing.T) {
 		_, errUse := first.settleAt(s, a, 40)
 		ofRepeat, errRepeat := first.settleAt(s, b, 300)
 		_, errNext := ofRepeat.settleAt(s, a, 92)
-		if err := errors.Join(errUse, errRepeat, errNext); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, errors.Join(errUse, errRepeat, errNext))
 		wantCharged(s, rule, "ann", 92)
 	})
 }
@@ -190,9 +187,7 @@ func TestReceiptsInReports(t *testing.T) {
 		_, errA := repeated.settleAt(s, a, 30)
 		_, errB := repeated.settleAt(s, b, 30)
 		_, errNext := next.settleAt(s, owner, 60)
-		if err := errors.Join(err, errA, errB, errNext); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, errors.Join(err, errA, errB, errNext))
 		s.Net.HealAll()
 		time.Sleep(10 * time.Second)
 		wantCharged(s, rule, key, 5000+30+60)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // BenchmarkManyRules asks another replica about 100,000 tenants, which have few or many different
@@ -75,9 +76,7 @@ func startOnLoopback(b *testing.B, seeds ...string) *cluster.Node {
 	node, err := cluster.Start(b.Context(), cluster.Config{
 		Cluster: "bench", Bind: "127.0.0.1:0", Seeds: seeds, Insecure: true, Log: slog.New(slog.DiscardHandler),
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	setup.Must(b, err)
 	b.Cleanup(func() { _ = node.Close() })
 	return node
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -24,9 +25,7 @@ func TestStrangersHoldConnections(t *testing.T) {
 		garbage := make([]byte, 1<<20)
 		for i := range 2000 {
 			conn, err := s.Host(50+i%100).Dial(s.Context(), victim.Address())
-			if err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, err)
 			strangers = append(strangers, conn)
 			if i%2 == 0 {
 				go func() { _, _ = conn.Write(garbage) }()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -186,9 +187,7 @@ func TestRecordedConnections(t *testing.T) {
 func rejects(s *sim.Cluster, r *sim.Replica, bytes []byte) int {
 	s.Helper()
 	conn, err := s.Host(99).Dial(s.Context(), r.Address())
-	if err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, err)
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 	_, _ = conn.Write(bytes)
@@ -208,9 +207,7 @@ type stranger struct {
 func newStranger(s *sim.Cluster) *stranger {
 	s.Helper()
 	l, port, err := s.Host(99).Open(":0")
-	if err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, err)
 	s.Cleanup(func() { _ = l.Close(); _ = port.Close() })
 	return &stranger{s, port, dropped(s)}
 }

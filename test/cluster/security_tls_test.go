@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -25,9 +26,7 @@ const certificateName = "limiter.internal"
 func newCertificate(t *testing.T, change func(*x509.Certificate)) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), DNSNames: []string{certificateName}, IsCA: true, BasicConstraintsValid: true,
 		NotAfter:    time.Unix(1<<33, 0),
@@ -37,13 +36,9 @@ func newCertificate(t *testing.T, change func(*x509.Certificate)) tls.Certificat
 		change(template)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	parsed, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: parsed}
 }
 
@@ -121,9 +116,7 @@ func TestStrangeCertificatesAreRejected(t *testing.T) {
 			{"missing", tls.Certificate{}, tls.VersionTLS13, false},
 		} {
 			conn, err := s.Host(99).Dial(s.Context(), r.Address())
-			if err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, err)
 			c := tlsConfig(tt.certificate, own)
 			c.MaxVersion, c.NextProtos = tt.version, []string{"h2"}
 			_, err = tls.Client(conn, c).Read(make([]byte, 1))
@@ -150,9 +143,7 @@ func TestNothingIsSentInPlainText(t *testing.T) {
 				s.Kill(victim)
 				victim.Host.Restart()
 				listener, err := victim.Host.Listen(":" + port)
-				if err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, err)
 				time.AfterFunc(10*time.Second, func() { _ = listener.Close() })
 				calls := uint16(0)
 				for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {

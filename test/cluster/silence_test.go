@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -53,9 +54,7 @@ func TestNoDeadlineGetsPastABlock(t *testing.T) {
 				var keys []string
 				for i := range 16 {
 					keys = append(keys, owner.KeyOf(rule, i))
-					if err := owner.Block(s.Context(), rule, keys[i], time.Hour); err != nil {
-						s.Fatal(err)
-					}
+					setup.Must(s, owner.Block(s.Context(), rule, keys[i], time.Hour))
 				}
 				happen(s)
 				errorsSeen := 0

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -43,9 +44,7 @@ func TestSettlingDoesntEndABlockForSlack(t *testing.T) {
 		requester, owner, rule := s.Replicas[0], s.Replicas[1], bucket.MustRule("api", "10000/hour; slack 4")
 		for cost := range 3 { // a refund, no change, a higher cost
 			key, passed := owner.KeyOf(rule, cost), 0
-			if err := owner.Block(s.Context(), rule, key, time.Hour); err != nil {
-				s.Fatal(err)
-			}
+			setup.Must(s, owner.Block(s.Context(), rule, key, time.Hour))
 			for range 10 {
 				d := requester.MustTake(rule, key, 1)
 				time.Sleep(400 * time.Millisecond)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -168,9 +169,7 @@ func TestSlackUnderBlocksAndShortDeadlines(t *testing.T) {
 		owner, requester := s.Replicas[0], s.Replicas[1]
 		blocked, usedUp := owner.KeyOf(rule, 0), owner.KeyOf(rule, 1)
 		owner.MustTake(rule, usedUp, 1000)
-		if err := requester.Block(s.Context(), rule, blocked, 24*time.Hour); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, requester.Block(s.Context(), rule, blocked, 24*time.Hour))
 		for key, want := range map[string]int{blocked: 50, usedUp: 75} { // the allowances of those who don't know
 			passed := 0
 			for i := range 2000 {

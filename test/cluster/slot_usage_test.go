@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -38,9 +39,7 @@ func TestUsageCountsEverySlot(t *testing.T) {
 		forEachKey := func(call func(key string) error) {
 			s.Helper()
 			for i := range keys {
-				if err := call(fmt.Sprint(i)); err != nil {
-					s.Fatal(err)
-				}
+				setup.Must(s, call(fmt.Sprint(i)))
 			}
 		}
 		expect(0, "at first")

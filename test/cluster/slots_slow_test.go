@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -36,9 +37,7 @@ func TestSlotsOnASlowNetwork(t *testing.T) {
 				rule := bucket.MustRule("job", "1 concurrent")
 				for i := range jobs {
 					release, _, err := s.Replicas[0].AcquireWait(ctx, rule, fmt.Sprint(i))
-					if err != nil {
-						t.Fatal(err)
-					}
+					setup.Must(t, err)
 					defer release()
 				}
 				waiter := s.Replicas[1]

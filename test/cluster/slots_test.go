@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -220,9 +221,7 @@ func TestModeChangesDuringAcquireWait(t *testing.T) {
 		r, rule := s.Replicas[0], bucket.MustRule("export", "1 concurrent; mode shadow")
 		key := s.Replicas[1].KeyOf(rule, 0)
 		release, _, err := r.AcquireWait(s.Context(), rule, key)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		began := time.Now()
 		time.AfterFunc(time.Nanosecond, func() { _ = operator.Change(r.Node, rule, "mode enforce") })
 		time.AfterFunc(time.Second, release)

@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -31,9 +32,7 @@ func TestLostBlobsAreSavedAgain(t *testing.T) {
 					m := &mount{disk: newDisk()}
 					s.Leave(startSaved(s, m)) // so the secret is that of an earlier process
 					r := startSaved(s, m)
-					if err := operator.Change(r.Node, bucket.MustRule("api", "1/day"), "2/day"); err != nil {
-						s.Fatal(err)
-					}
+					setup.Must(s, operator.Change(r.Node, bucket.MustRule("api", "1/day"), "2/day"))
 					for _, key := range keysOf(4000) {
 						r.MustTake(monthly, key, 1)
 					}

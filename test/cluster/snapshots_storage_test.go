@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -209,9 +210,7 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 		s.Start(1, secrets(shared, leaked, ""), func(c *cluster.Config) { c.DigestKey = nil })
 		s.Settle()
 		takeEach(s, keys, 60)
-		if err := operator.Change(s.Any().Node, bucket.MustRule("api", "1/day"), "2/day"); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, operator.Change(s.Any().Node, bucket.MustRule("api", "1/day"), "2/day"))
 		for _, step := range [][2]string{{leaked, next}, {next, leaked}, {next, ""}} {
 			former := s.Any()
 			r := s.Start(1, secrets(shared, step[0], step[1]))[0]
@@ -233,9 +232,7 @@ func TestSnapshotsFollowTheSecret(t *testing.T) {
 		forged := newDisk()
 		stranger := s.Start(1, secrets(forged, leaked, ""))[0]
 		s.Settle()
-		if err := operator.Change(stranger.Node, nil, "mode off"); err != nil {
-			s.Fatal(err)
-		}
+		setup.Must(s, operator.Change(stranger.Node, nil, "mode off"))
 		takeEach(s, keys, 100)
 		s.Leave(stranger)
 		maps.Copy(shared.files, forged.files)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -127,9 +128,7 @@ func TestStandaloneReplicaKeepsQuotas(t *testing.T) {
 		r.MustTake(monthly, "alice", 60)
 		r.MustTake(monthly, "bob", 60)
 		r.MustReset(monthly, "bob")
-		if err := r.Block(s.Context(), monthly, "carol", time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, r.Block(s.Context(), monthly, "carol", time.Hour))
 		for range 3 {
 			s.Leave(r)
 			time.Sleep(time.Minute)
@@ -287,9 +286,7 @@ func TestOverridesOutliveRestartOfAll(t *testing.T) {
 		shared := newDisk()
 		s.Start(3, saved(shared))
 		s.Settle()
-		if err := operator.Change(s.Any().Node, nil, "mode off"); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, operator.Change(s.Any().Node, nil, "mode off"))
 		time.Sleep(maxSaveDelay)
 		for range 3 {
 			endAll(s, nil, false)

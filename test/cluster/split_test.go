@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -38,9 +39,7 @@ func takeFromEach(s *sim.Cluster, r *sim.Replica, rules []*bucket.Rule, tokens i
 func usageOf(s *sim.Cluster, rule *bucket.Rule, key string) bucket.Usage {
 	s.Helper()
 	u, err := s.Any().Usage(s.Context(), rule, key)
-	if err != nil {
-		s.Fatal(err)
-	}
+	setup.Must(s, err)
 	return u
 }
 

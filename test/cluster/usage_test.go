@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
@@ -54,9 +55,7 @@ func TestUsage(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.MustTake(rule, "ann", 1)
-		if err := r.Block(s.Context(), rule, "ann", 10*time.Minute); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, r.Block(s.Context(), rule, "ann", 10*time.Minute))
 		want("ann", bucket.Usage{
 			Limits: []bucket.LimitUsage{
 				{Used: 130, Debt: 30, ResetAfter: 2 * time.Hour},
@@ -194,9 +193,7 @@ func TestDenialsSayWhy(t *testing.T) {
 
 		rule := bucket.MustRule("signup", "1/day; policy deny")
 		blocked := owner.KeyOf(rule, 0)
-		if err := other.Block(s.Context(), rule, blocked, time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, other.Block(s.Context(), rule, blocked, time.Hour))
 		for i := range 60_000 {
 			if key := fmt.Sprint("stranger ", i); owner.Locate(rule, key).Assigned == owner.Name() {
 				owner.MustTake(rule, key, 1)

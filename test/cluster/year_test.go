@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
@@ -42,9 +43,7 @@ func TestAYearOfQuotas(t *testing.T) {
 		var rules bucket.Cache
 		ruleOf := func(c *subscriber) *bucket.Rule {
 			rule, err := rules.Rule("api", fmt.Sprintf("%d/month calendar from %d", c.quota, c.billingDay))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			return rule
 		}
 		overQuota := 0

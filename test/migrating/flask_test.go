@@ -9,21 +9,19 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Each row of the table of features in the guide for Flask-Limiter names an example, and the
 // example is a whole program without functions from elsewhere.
 func TestTableOfFeatures(t *testing.T) {
 	names, err := filepath.Glob("example*_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var files []*ast.File
 	for _, name := range names {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		files = append(files, f)
 	}
 	isProgram := map[string]bool{}
@@ -31,9 +29,7 @@ func TestTableOfFeatures(t *testing.T) {
 		isProgram["Example"+e.Name] = e.Play != nil
 	}
 	text, err := os.ReadFile("../../docs/migrating/flask-limiter.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	rows := regexp.MustCompile("(?m)^\\|.*\\|.*\\| `(Example.*)` \\|$").FindAllStringSubmatch(string(text), -1)
 	for _, row := range rows {
 		if name := row[1]; !isProgram[name] {

@@ -28,9 +28,7 @@ func TestFloodFitsAPod(t *testing.T) {
 	node := setup.Node(t, cluster.Config{})
 	take := func(rule *bucket.Rule, key string, tokens int64) bucket.Decision {
 		d, err := node.Take(t.Context(), rule, key, tokens)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		return d
 	}
 
@@ -50,9 +48,7 @@ func TestFloodFitsAPod(t *testing.T) {
 	}
 
 	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 	peak := usage.Maxrss / 1024
 	t.Logf("at most %d MiB", peak)
 	if peak > 384 { // several flooded rules and local shares can take a third more

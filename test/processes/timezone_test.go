@@ -42,9 +42,7 @@ func databaseWith(t *testing.T, zone string) string {
 	// name.
 	file := "TZif" + strings.Repeat("\x00", 32) + "\x00\x00\x00\x01\x00\x00\x00\x04" + "\x00\x00\x00\x00\x00\x00" + "ATL\x00"
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, zone), []byte(file), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(filepath.Join(dir, zone), []byte(file), 0o600))
 	return dir
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -17,7 +18,7 @@ func TestKillResetsStreamsAndRefusesDials(t *testing.T) {
 		c, s := stream(t, a, b)
 		l := listen(t, b, ":7000")
 		waiting, err := a.Dial(t.Context(), "10.0.0.2:7000") // in nobody's hands yet
-		ok(t, err)
+		setup.Must(t, err)
 		defer waiting.Close()
 		time.Sleep(latency)
 		say(t, s, "dying")
@@ -118,7 +119,7 @@ func TestACrashFreesItsOwnWriters(t *testing.T) {
 		time.AfterFunc(time.Second, a.Crash)
 		took(t, time.Second, func() {
 			_, err := c.Write(make([]byte, 1<<20))
-			ok(t, err)
+			setup.Must(t, err)
 		})
 	})
 }
@@ -177,7 +178,7 @@ func TestAStreamOpensWhenTheLinkHeals(t *testing.T) {
 		time.AfterFunc(time.Minute, n.HealAll)
 		took(t, time.Minute+2*latency, func() {
 			c, err := a.Dial(t.Context(), "10.0.0.2:7000")
-			ok(t, err)
+			setup.Must(t, err)
 			c.Close()
 		})
 	})
@@ -218,7 +219,7 @@ func TestAWriterHeldByACutKeepsItsDeadline(t *testing.T) {
 	bubble(t, func(t *testing.T, n *simnet.Net, a, b *simnet.Host) {
 		c, _ := stream(t, a, b)
 		n.Cut(a, b)
-		ok(t, c.SetDeadline(time.Now().Add(time.Second)))
+		setup.Must(t, c.SetDeadline(time.Now().Add(time.Second)))
 		took(t, time.Second, func() {
 			if _, err := c.Write(make([]byte, 1<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("Write() = %v, want os.ErrDeadlineExceeded", err)

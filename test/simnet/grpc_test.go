@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -48,7 +49,7 @@ func serve(t *testing.T, h *simnet.Host) *grpc.Server {
 	s := grpc.NewServer()
 	s.RegisterService(&echo, nil)
 	l, err := h.Listen(":7947")
-	ok(t, err)
+	setup.Must(t, err)
 	go s.Serve(l)
 	t.Cleanup(s.Stop)
 	return s
@@ -63,7 +64,7 @@ func client(t *testing.T, from, to *simnet.Host) *grpc.ClientConn {
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, MaxDelay: 2 * time.Second},
 			MinConnectTimeout: time.Second,
 		}))
-	ok(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { cc.Close() })
 	return cc
 }
@@ -90,14 +91,14 @@ func TestGRPCEcho(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *simnet.Net, a, b *simnet.Host) {
 		serve(t, b)
 		s, err := open(t.Context(), client(t, a, b))
-		ok(t, err)
-		ok(t, exchange(s, "hello"))
+		setup.Must(t, err)
+		setup.Must(t, exchange(s, "hello"))
 		took(t, 1000*2*latency, func() {
 			for i := range 1000 {
-				ok(t, exchange(s, fmt.Sprint(i)))
+				setup.Must(t, exchange(s, fmt.Sprint(i)))
 			}
 		})
-		ok(t, s.CloseSend())
+		setup.Must(t, s.CloseSend())
 		if err := s.RecvMsg(new(wrapperspb.StringValue)); err != io.EOF {
 			t.Errorf("RecvMsg() after CloseSend = %v, want io.EOF", err)
 		}
@@ -109,8 +110,8 @@ func TestGRPCReconnectsAfterKillAndRestart(t *testing.T) {
 		old := serve(t, b)
 		cc := client(t, a, b)
 		s, err := open(t.Context(), cc)
-		ok(t, err)
-		ok(t, exchange(s, "before"))
+		setup.Must(t, err)
+		setup.Must(t, exchange(s, "before"))
 		b.Kill()
 		took(t, latency, func() {
 			if err := s.RecvMsg(new(wrapperspb.StringValue)); status.Code(err) != codes.Unavailable {
@@ -122,8 +123,8 @@ func TestGRPCReconnectsAfterKillAndRestart(t *testing.T) {
 		b.Restart()
 		serve(t, b)
 		s, err = open(within(t, 3*time.Second), cc)
-		ok(t, err)
-		ok(t, exchange(s, "after"))
+		setup.Must(t, err)
+		setup.Must(t, exchange(s, "after"))
 	})
 }
 
@@ -131,11 +132,11 @@ func TestGRPCStreamOutlivesAPartition(t *testing.T) {
 	bubble(t, func(t *testing.T, n *simnet.Net, a, b *simnet.Host) {
 		serve(t, b)
 		s, err := open(t.Context(), client(t, a, b))
-		ok(t, err)
-		ok(t, exchange(s, "before"))
+		setup.Must(t, err)
+		setup.Must(t, exchange(s, "before"))
 		n.Cut(a, b)
 		time.AfterFunc(time.Minute, n.HealAll)
-		took(t, time.Minute+2*latency, func() { ok(t, exchange(s, "meanwhile")) })
+		took(t, time.Minute+2*latency, func() { setup.Must(t, exchange(s, "meanwhile")) })
 	})
 }
 

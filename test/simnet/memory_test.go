@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Faults leave no dead streams in memory.
@@ -20,13 +22,9 @@ func TestAHostForgetsItsStreams(t *testing.T) {
 			func() { n.Cut(a, b); time.Sleep(time.Second); n.HealAll() },
 		} {
 			l, err := b.Listen(":7000")
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			c, err := a.Dial(t.Context(), "10.0.0.2:7000")
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			s, _ := l.Accept()
 			fault()
 			c.Write([]byte("x"))

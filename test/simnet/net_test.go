@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -35,9 +36,9 @@ func stream(t *testing.T, a, b *simnet.Host) (client, server net.Conn) {
 	t.Helper()
 	l := listen(t, b, ":0")
 	client, err := a.Dial(t.Context(), l.Addr().String())
-	ok(t, err)
+	setup.Must(t, err)
 	server, err = l.Accept()
-	ok(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { client.Close(); server.Close() })
 	return client, server
 }
@@ -45,7 +46,7 @@ func stream(t *testing.T, a, b *simnet.Host) (client, server net.Conn) {
 func listen(t *testing.T, h *simnet.Host, bind string) net.Listener {
 	t.Helper()
 	l, err := h.Listen(bind)
-	ok(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l
 }
@@ -56,17 +57,10 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func ok(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func say(t *testing.T, c net.Conn, s string) {
 	t.Helper()
 	n, err := io.WriteString(c, s)
-	ok(t, err)
+	setup.Must(t, err)
 	if n != len(s) {
 		t.Fatalf("wrote %d of %d", n, len(s))
 	}
@@ -83,12 +77,12 @@ func hear(t *testing.T, c net.Conn, want string) {
 // silent checks that nothing arrives at c for a minute.
 func silent(t *testing.T, c net.Conn) {
 	t.Helper()
-	ok(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
+	setup.Must(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
 	n, err := c.Read(make([]byte, 1))
 	if e, timeout := err.(net.Error); n != 0 || !timeout || !e.Timeout() {
 		t.Fatalf("read %d, %v; want a timeout", n, err)
 	}
-	ok(t, c.SetReadDeadline(time.Time{}))
+	setup.Must(t, c.SetReadDeadline(time.Time{}))
 }
 
 // took checks how much simulated time f takes.

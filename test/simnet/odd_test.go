@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -47,7 +48,7 @@ func TestMuteSparesOpenStreams(t *testing.T) {
 		n.HealAll()
 		from.send("healed", b)
 		opened, err := a.Dial(within(t, time.Second), to.Addr().String())
-		ok(t, err)
+		setup.Must(t, err)
 		opened.Close()
 		if got := to.close(); len(got) != 1 || got[0] != "healed" {
 			t.Errorf("received packets %q, want only the one sent after healing", got)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -22,7 +23,7 @@ type port struct {
 func openPort(t *testing.T, h *simnet.Host) *port {
 	t.Helper()
 	l, p, err := h.Open(":7946")
-	ok(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { l.Close(); p.Close() })
 	return &port{l, p, t}
 }
@@ -31,7 +32,7 @@ func openPort(t *testing.T, h *simnet.Host) *port {
 func (p *port) send(data string, to *simnet.Host) {
 	p.t.Helper()
 	_, err := p.WriteTo([]byte(data), &net.UDPAddr{IP: net.ParseIP(to.Addr()), Port: 7946})
-	ok(p.t, err)
+	setup.Must(p.t, err)
 }
 
 // close closes the port, and returns the packets that nobody has read.
@@ -59,10 +60,10 @@ func TestPacketsArriveAfterTheLatencyOrNever(t *testing.T) {
 		from, to := openPort(t, a), openPort(t, b)
 		sent, buf := time.Now(), []byte("ping")
 		_, err := from.WriteTo(buf, to.LocalAddr())
-		ok(t, err)
+		setup.Must(t, err)
 		copy(buf, "XXXX") // the sender may reuse the buffer
 		size, sender, err := to.ReadFrom(buf)
-		ok(t, err)
+		setup.Must(t, err)
 		if string(buf[:size]) != "ping" || sender.String() != "10.0.0.1:7946" || time.Since(sent) != latency {
 			t.Errorf("ReadFrom() = %q from %v after %v, want ping from 10.0.0.1:7946 after %v", buf[:size], sender, time.Since(sent), latency)
 		}

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -32,7 +33,7 @@ func TestEchoTakesExactlyARoundTrip(t *testing.T) {
 		took(t, 2*latency, func() {
 			var err error
 			c, err = a.Dial(t.Context(), "10.0.0.2:7000")
-			ok(t, err)
+			setup.Must(t, err)
 		})
 		for range 3 {
 			took(t, 2*latency, func() { say(t, c, "hello"); hear(t, c, "hello") })
@@ -41,7 +42,7 @@ func TestEchoTakesExactlyARoundTrip(t *testing.T) {
 		took(t, 2*time.Second, func() { say(t, c, "slow"); hear(t, c, "slow") })
 		n.SetLatency(0)
 		took(t, 0, func() { say(t, c, "fast"); hear(t, c, "fast") })
-		ok(t, c.Close())
+		setup.Must(t, c.Close())
 		wg.Wait()
 		addr := func(a net.Addr) string { return a.(*net.TCPAddr).String() }
 		if addr(c.LocalAddr()) != addr(server.RemoteAddr()) || addr(c.RemoteAddr()) != "10.0.0.2:7000" ||
@@ -77,7 +78,7 @@ func TestCloseGivesEOFAfterTheBytesUnderWay(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *simnet.Net, a, b *simnet.Host) {
 		c, s := stream(t, a, b)
 		say(t, c, "last words")
-		ok(t, c.Close())
+		setup.Must(t, c.Close())
 		took(t, latency, func() { hear(t, s, "last words") })
 		if n, err := s.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 			t.Fatalf("read %d, %v; want EOF", n, err)
@@ -111,17 +112,17 @@ func TestCloseFreesAWriterWhoseBytesNobodyWillRead(t *testing.T) {
 func TestDeadlines(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *simnet.Net, a, b *simnet.Host) {
 		c, s := stream(t, a, b)
-		ok(t, c.SetReadDeadline(time.Now().Add(time.Second)))
+		setup.Must(t, c.SetReadDeadline(time.Now().Add(time.Second)))
 		took(t, time.Second, func() {
 			if err := readErr(c); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("Read() = %v, want os.ErrDeadlineExceeded", err)
 			}
 		})
-		ok(t, c.SetReadDeadline(time.Time{}))
+		setup.Must(t, c.SetReadDeadline(time.Time{}))
 		say(t, s, "still whole")
 		hear(t, c, "still whole")
 
-		ok(t, c.SetWriteDeadline(time.Now().Add(time.Second)))
+		setup.Must(t, c.SetWriteDeadline(time.Now().Add(time.Second)))
 		took(t, time.Second, func() {
 			n, err := c.Write(make([]byte, 1<<20))
 			if !errors.Is(err, os.ErrDeadlineExceeded) || n != 256<<10 {
@@ -129,7 +130,7 @@ func TestDeadlines(t *testing.T) {
 			}
 		})
 		time.AfterFunc(time.Minute, func() { c.SetDeadline(time.Unix(1, 0)) }) // interrupts, as net/http does
-		took(t, time.Minute, func() { ok(t, c.SetDeadline(time.Time{})); readErr(c) })
+		took(t, time.Minute, func() { setup.Must(t, c.SetDeadline(time.Time{})); readErr(c) })
 	})
 }
 
@@ -172,7 +173,7 @@ func TestConcurrentWritesDoNotMix(t *testing.T) {
 		}
 		go func() { wg.Wait(); c.Close() }()
 		got, err := io.ReadAll(s)
-		ok(t, err)
+		setup.Must(t, err)
 		for ; len(got) >= size; got = got[size:] {
 			if !bytes.Equal(got[:size], bytes.Repeat(got[:1], size)) {
 				t.Fatal("two writes mixed")
@@ -185,7 +186,7 @@ func TestErrorsOfListenAndDial(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *simnet.Net, a, b *simnet.Host) {
 		l := listen(t, b, ":7000")
 		other, packets, err := a.Open(":7000") // the same port on another host is free
-		ok(t, err)
+		setup.Must(t, err)
 		defer other.Close()
 		defer packets.Close()
 		want := func(err error, target error) {
@@ -211,7 +212,7 @@ func TestErrorsOfListenAndDial(t *testing.T) {
 			_, err = a.Dial(within(t, time.Second), "10.0.0.99:7000") // no such machine
 			want(err, context.DeadlineExceeded)
 		})
-		ok(t, l.Close())
+		setup.Must(t, l.Close())
 		_, err = l.Accept()
 		want(err, net.ErrClosed)
 		_, err = a.Dial(t.Context(), "10.0.0.2:7000")
@@ -226,9 +227,9 @@ func TestAListenerThatClosesWhileAStreamOpens(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *simnet.Net, a, b *simnet.Host) {
 		l := listen(t, b, ":7000")
 		c, err := a.Dial(t.Context(), "10.0.0.2:7000") // b learns of that in 3 ms
-		ok(t, err)
+		setup.Must(t, err)
 		defer c.Close()
-		ok(t, l.Close())
+		setup.Must(t, l.Close())
 		took(t, 2*latency, func() {
 			if err := readErr(c); !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("Read() = %v, want ECONNRESET", err)
@@ -269,11 +270,11 @@ func TestOutsideABubble(t *testing.T) {
 	c, s := stream(t, a, b)
 	n.Cut(a, b)
 	say(t, c, "held")
-	ok(t, s.SetReadDeadline(time.Now().Add(20*time.Millisecond)))
+	setup.Must(t, s.SetReadDeadline(time.Now().Add(20*time.Millisecond)))
 	if err := readErr(s); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("Read() through a cut = %v, want os.ErrDeadlineExceeded", err)
 	}
-	ok(t, s.SetReadDeadline(time.Now().Add(10*time.Second)))
+	setup.Must(t, s.SetReadDeadline(time.Now().Add(10*time.Second)))
 	n.Heal(a, b)
 	hear(t, s, "held")
 }

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // The dashboard's page shows lines of each tutorial's source, in their order.
 func TestPageShowsTheSource(t *testing.T) {
 	page, err := os.ReadFile("../internal/dashboard/page/tutorials.html")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	excerpts := regexp.MustCompile(`(?s)cmd/demo/tutorials/(\w+\.go).*?<pre><code>(.*?)</code>`).FindAllStringSubmatch(string(page), -1)
 	if tutorials := strings.Count(string(page), "<section"); len(excerpts) != tutorials {
 		t.Errorf("%d excerpts for %d tutorials", len(excerpts), tutorials)
@@ -22,9 +22,7 @@ func TestPageShowsTheSource(t *testing.T) {
 	for _, excerpt := range excerpts {
 		file, code := excerpt[1], html.UnescapeString(excerpt[2])
 		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		rest := string(source)
 		for line := range strings.SplitSeq(code, "\n") {
 			if line == "" || strings.HasPrefix(line, "//") {
@@ -42,9 +40,7 @@ func TestPageShowsTheSource(t *testing.T) {
 // A tutorial's text and its buttons have the same order, so its code must have that order too.
 func TestRoutesAreInTheOrderOfTheButtons(t *testing.T) {
 	page, err := os.ReadFile("../internal/dashboard/page/tutorials.html")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	for _, section := range strings.Split(string(page), "<section")[1:] {
 		code, buttons, _ := strings.Cut(section, `class="requests"`)
 		var positions []int

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/cmd/demo/atlas"
 	"github.com/shoal-dev/shoal/cmd/demo/tutorials"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
 
@@ -106,13 +107,9 @@ func TestTutorials(t *testing.T) {
 				Cluster: "tutorials", Bind: "0.0.0.0:7946", Seeds: []string{"10.0.0.0"}, Insecure: true,
 				Network: network.Host(fmt.Sprint("10.0.0.", i)),
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer node.Close()
-			if err := node.WaitReady(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, node.WaitReady(t.Context()))
 			services = append(services, tutorials.New(node, httpmw.ClientIP(), atlas.Embedded, slog.New(slog.DiscardHandler)))
 		}
 		began, requests := time.Now().Truncate(time.Minute).Add(time.Minute), 0

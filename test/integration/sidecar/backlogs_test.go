@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/processes/earlier"
 )
@@ -238,7 +239,7 @@ func TestBacklogsBehindBalancers(t *testing.T) {
 // deploy restarts one sidecar after the other with a program.
 func deploy(t *testing.T, sidecars []*sidecar, shoal string) {
 	for _, s := range sidecars {
-		must(t, s.stop(syscall.SIGTERM))
+		setup.Must(t, s.stop(syscall.SIGTERM))
 		s.program = shoal
 		s.start()
 		awaitCluster(t, sidecars)

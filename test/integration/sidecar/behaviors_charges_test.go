@@ -13,6 +13,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // wholeFloat is a float in Python, like 20000 / 4.
@@ -222,8 +224,8 @@ var chargeBehaviors = []behavior{
 		c.take(r.of("api")).ok()
 		c.slot(r.of("one", "ttl", 3600)).holding().send("end").ok()
 		began := time.Now()
-		must(r.T, r.driver.orders.Close())
-		must(r.T, r.driver.Wait())
+		setup.Must(r.T, r.driver.orders.Close())
+		setup.Must(r.T, r.driver.Wait())
 		if took := time.Since(began); took > 45*time.Second { // the sidecar ends a stream after a minute
 			r.Errorf("the process has ended after %v, want no wait for the end of its stream", took)
 		}
@@ -242,7 +244,7 @@ var chargeBehaviors = []behavior{
 		settlement.want("stalled")
 		m.quiet(pause)
 		m.closeConnections()
-		must(r.T, os.WriteFile(end, nil, 0o644))
+		setup.Must(r.T, os.WriteFile(end, nil, 0o644))
 		m.next("/settle").has(fields{"receipt": "r", "cost": 2}).reply(allowedReply("r2"))
 		settlement.ok()
 	}},

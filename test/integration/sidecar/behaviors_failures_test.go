@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // pause is long enough for a client to repeat a call that it shouldn't.
@@ -134,7 +136,7 @@ var failureBehaviors = []behavior{
 			for range 10 {
 				jobs = append(jobs, c.take(r.of("rows")))
 			}
-			must(r.T, f.stop())
+			setup.Must(r.T, f.stop())
 			for _, j := range jobs {
 				if j.want("ok", "Unreachable", "ShoalError").Kind == "ok" {
 					allowed++

@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -71,7 +72,7 @@ type sharedAPI struct {
 func startSharedAPI(t *testing.T) sharedAPI {
 	log := slog.New(slog.DiscardHandler) // rows send wrong tokens
 	node, err := cluster.Start(t.Context(), cluster.Config{Log: log})
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { node.Close() })
 	// No token comes back during a test, except under the last three.
 	rules := httpapi.Rules(
@@ -84,9 +85,9 @@ func startSharedAPI(t *testing.T) sharedAPI {
 		bucket.MustRule("tickets", "1/2 seconds; 10000/day fixed"),
 	)
 	handler, err := httpapi.New(node, httpapi.Options{Rule: rules, Token: credential.New(token), X: httpmw.XRateLimit(), Log: log})
-	must(t, err)
+	setup.Must(t, err)
 	open, err := httpapi.New(node, httpapi.Options{Rule: rules, NoToken: true})
-	must(t, err)
+	setup.Must(t, err)
 	observer := newFront(t, open)
 	observer.start()
 	return sharedAPI{handler, &sidecar{api: observer.address}}
@@ -106,7 +107,7 @@ func newFront(t *testing.T, handler http.Handler) *front {
 	// This listener keeps other fronts off the port. No other test may use the front's IP address, not even
 	// to connect from, because its closed connections keep their ports for a minute.
 	reservation, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { reservation.Close() })
 	return &front{t: t, address: strings.Replace(reservation.Addr().String(), "127.0.0.1", "127.200.0.1", 1), handler: handler}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -98,7 +99,7 @@ func (k clientKind) project(t *testing.T) (dir string) {
 
 func withDrivers(t *testing.T, dir string) string {
 	t.Helper()
-	must(t, os.CopyFS(dir, os.DirFS("testdata/drivers")))
+	setup.Must(t, os.CopyFS(dir, os.DirFS("testdata/drivers")))
 	return dir
 }
 
@@ -106,7 +107,7 @@ func withDrivers(t *testing.T, dir string) string {
 func (k clientKind) start(t *testing.T, dir string, env ...string) *driver {
 	t.Helper()
 	stdin, orders, err := os.Pipe()
-	must(t, err)
+	setup.Must(t, err)
 	defer stdin.Close()
 	outcomes, stdout := io.Pipe()
 	command := exec.Command(k.language.interpreter, k.driver)

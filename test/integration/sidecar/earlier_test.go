@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/processes/earlier"
 )
 
@@ -28,8 +29,8 @@ const earlierDrivers = "test/integration/sidecar/testdata/drivers"
 func (k clientKind) earlierProject(t *testing.T, files string) (dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "project")
-	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(files, earlierDrivers))))
-	must(t, os.CopyFS(filepath.Join(dir, k.language.installed), os.DirFS(filepath.Join(files, k.language.source))))
+	setup.Must(t, os.CopyFS(dir, os.DirFS(filepath.Join(files, earlierDrivers))))
+	setup.Must(t, os.CopyFS(filepath.Join(dir, k.language.installed), os.DirFS(filepath.Join(files, k.language.source))))
 	return dir
 }
 
@@ -131,9 +132,9 @@ func TestFaultsBehindBalancers(t *testing.T) {
 			// A fault drives all streams from its sidecar, so each of these hits one that has had time to get some.
 			check("a freeze", freezeFailures, func() {
 				s := sidecars[0]
-				must(t, s.process.Signal(syscall.SIGSTOP))
+				setup.Must(t, s.process.Signal(syscall.SIGSTOP))
 				time.Sleep(25 * time.Second) // the calls of the first 10 s time out
-				must(t, s.process.Signal(syscall.SIGCONT))
+				setup.Must(t, s.process.Signal(syscall.SIGCONT))
 			})
 			check("a crash", crashFailures, func() {
 				s := sidecars[1]

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -36,7 +37,7 @@ func testFailsOpen(t *testing.T, rules string, statuses func(t *testing.T, addre
 	t.Run("the manual's HAProxy", func(t *testing.T) {
 		s := startSidecarsOf(t, shoal, 1, rules)[0]
 		balancer := startBalancer(t, []*sidecar{s, s, s})
-		must(t, s.process.Signal(syscall.SIGSTOP))
+		setup.Must(t, s.process.Signal(syscall.SIGSTOP))
 		t.Run("with a sidecar that gets no CPU", func(t *testing.T) { check(t, balancer.api, "1", failed) })
 		s.stop(syscall.SIGKILL)
 		program.AwaitTrue(t, "HAProxy to notice", func() bool {

@@ -21,6 +21,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 const (
@@ -31,17 +32,10 @@ const (
 	requestTimeout = 5 * time.Second
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func read(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	must(t, err)
+	setup.Must(t, err)
 	return string(text)
 }
 
@@ -73,7 +67,7 @@ func inlineCode(t *testing.T, page, prefix string) string {
 func write(t *testing.T, dir, name, text string) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, name)
-	must(t, os.WriteFile(path, []byte(text), 0o644))
+	setup.Must(t, os.WriteFile(path, []byte(text), 0o644))
 	return path
 }
 
@@ -89,12 +83,12 @@ func start(t *testing.T, dir string, env []string, args ...string) (stop func(os
 func startProcess(t *testing.T, dir string, env []string, args ...string) (process *os.Process, stop func(os.Signal) error) {
 	t.Helper()
 	output, err := os.CreateTemp(dir, "output")
-	must(t, err)
+	setup.Must(t, err)
 	command := exec.Command(args[0], args[1:]...)
 	command.Dir, command.Env = dir, append(os.Environ(), env...)
 	command.Stdout, command.Stderr = output, output
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // nginx and gunicorn have children
-	must(t, command.Start())
+	setup.Must(t, command.Start())
 	t.Cleanup(func() {
 		if command.ProcessState == nil {
 			syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
@@ -106,7 +100,7 @@ func startProcess(t *testing.T, dir string, env []string, args ...string) (proce
 		}
 	})
 	return command.Process, func(signal os.Signal) error {
-		must(t, command.Process.Signal(signal))
+		setup.Must(t, command.Process.Signal(signal))
 		return command.Wait()
 	}
 }
@@ -115,7 +109,7 @@ func startProcess(t *testing.T, dir string, env []string, args ...string) (proce
 func startNode(t *testing.T, bind string, seeds ...string) *cluster.Node {
 	t.Helper()
 	node, err := cluster.Start(t.Context(), cluster.Config{Cluster: "test", Bind: bind, Seeds: seeds, RequestTimeout: requestTimeout})
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { node.Close() })
 	return node
 }
@@ -125,7 +119,7 @@ func startNode(t *testing.T, bind string, seeds ...string) *cluster.Node {
 func send(t *testing.T, method, url, forged string) (status int, header http.Header) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url+"?key="+forged, strings.NewReader("body"))
-	must(t, err)
+	setup.Must(t, err)
 	request.Close = true
 	request.Host = "shop.example"
 	request.Header.Set("Origin", "https://other.example")
@@ -134,7 +128,7 @@ func send(t *testing.T, method, url, forged string) (status int, header http.Hea
 		request.Header.Set(name, forged)
 	}
 	response, err := (&http.Client{Timeout: time.Minute}).Do(request)
-	must(t, err)
+	setup.Must(t, err)
 	defer response.Body.Close()
 	io.Copy(io.Discard, response.Body)
 	return response.StatusCode, response.Header
@@ -145,13 +139,13 @@ func send(t *testing.T, method, url, forged string) (status int, header http.Hea
 func do(t *testing.T, method, url, body string, headers ...string) int {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
-	must(t, err)
+	setup.Must(t, err)
 	request.Host = "shop.example"
 	for i := 0; i < len(headers); i += 2 {
 		request.Header.Set(headers[i], headers[i+1])
 	}
 	response, err := (&http.Client{Timeout: 2 * time.Minute}).Do(request)
-	must(t, err)
+	setup.Must(t, err)
 	defer response.Body.Close()
 	io.Copy(io.Discard, response.Body)
 	return response.StatusCode
@@ -170,7 +164,7 @@ func count(n int, f func(i int) int) string {
 func healthRule(t *testing.T) *bucket.Rule {
 	t.Helper()
 	rule := new(bucket.Rule)
-	must(t, rule.Set(inlineCode(t, sharedPage, "health:")))
+	setup.Must(t, rule.Set(inlineCode(t, sharedPage, "health:")))
 	return rule
 }
 
@@ -187,10 +181,10 @@ type api struct {
 func startAPI(t *testing.T, rules ...*bucket.Rule) *api {
 	t.Helper()
 	node, err := cluster.Start(t.Context(), cluster.Config{MaxMemory: 1 << 20})
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { node.Close() })
 	handler, err := httpapi.New(node, httpapi.Options{Rule: httpapi.Rules(append(rules, healthRule(t))...), NoToken: true})
-	must(t, err)
+	setup.Must(t, err)
 	a := &api{node: node}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/stream" {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -55,7 +56,7 @@ func installPackedFile(t *testing.T, repository, project string) string {
 func TestInstalledClients(t *testing.T) {
 	t.Parallel()
 	repository := t.TempDir()
-	must(t, os.CopyFS(filepath.Join(repository, "clients"), os.DirFS(filepath.Join(root, "clients"))))
+	setup.Must(t, os.CopyFS(filepath.Join(repository, "clients"), os.DirFS(filepath.Join(root, "clients"))))
 	runIn(t, repository, "git", "init")
 	runIn(t, repository, "git", "add", ".")
 	runIn(t, repository, "git", "-c", "user.name=Test", "-c", "user.email=test@example.com", "commit", "--no-gpg-sign", "--message", "Test")

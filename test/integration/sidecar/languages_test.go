@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-dev/shoal/contrib/credential"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -31,12 +32,12 @@ func (s *service) start(t *testing.T, seeds []string) {
 	rule := bucket.MustRule("api", limit)
 	s.node = startNode(t, s.gossip, seeds...)
 	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(rule, healthRule(t)), Token: credential.New(token)})
-	must(t, err)
+	setup.Must(t, err)
 	mux := http.NewServeMux()
 	mux.Handle("/shoal/", http.StripPrefix("/shoal", api))
 	mux.Handle("/", httpmw.New(s.node, httpmw.ClientIP()).With(rule).Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	listener, err := net.Listen("tcp", s.address)
-	must(t, err)
+	setup.Must(t, err)
 	server := &http.Server{Handler: mux}
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
@@ -136,8 +137,8 @@ func TestLanguagesShareALimit(t *testing.T) {
 	}
 	sendRequests(3)
 	for _, s := range services {
-		must(t, s.server.Shutdown(context.Background()))
-		must(t, s.node.Close())
+		setup.Must(t, s.server.Shutdown(context.Background()))
+		setup.Must(t, s.node.Close())
 		s.start(t, seeds)
 		awaitCluster()
 		sendRequests(2)
@@ -162,7 +163,7 @@ func TestHealthCheckPassesInAFlood(t *testing.T) {
 			a := startAPI(t, rule)
 			for i := range 50_000 {
 				_, err := a.node.Adjust(t.Context(), rule, fmt.Sprint("invented ", i), 4)
-				must(t, err)
+				setup.Must(t, err)
 			}
 			url := "http://" + e.start(t, a.env())
 			if page, health := do(t, "GET", url, ""), do(t, "GET", url+"/health", ""); page != 429 || health != 200 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -135,7 +136,7 @@ func TestJobsKeepToAProvider(t *testing.T) {
 
 	operators := startNode(t, "127.0.0.1:0", tier.sidecars[0].gossip)
 	program.AwaitTrue(t, "four members", func() bool { return operators.Ready() && len(operators.Status().Members) == 4 })
-	must(t, operator.Change(operators, nil, "mode off"))
+	setup.Must(t, operator.Change(operators, nil, "mode off"))
 	for _, s := range tier.sidecars {
 		program.AwaitTrue(t, "the kill switch at "+s.api, func() bool { return s.take(t, "provider", "probe", 0).Free })
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -122,9 +123,9 @@ func pythonManualProject(t *testing.T, code string) (dir string) {
 func pythonRequest(t *testing.T, method, url string, want int) io.ReadCloser {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, nil)
-	must(t, err)
+	setup.Must(t, err)
 	response, err := http.DefaultClient.Do(request)
-	must(t, err)
+	setup.Must(t, err)
 	header := "RateLimit"
 	if want == http.StatusTooManyRequests {
 		header = "Retry-After"
@@ -208,7 +209,7 @@ func TestPythonGateway(t *testing.T) {
 	pythonRequest(t, "POST", url+"hang", 429).Close()
 	for _, stream := range streams {
 		_, err := io.CopyN(io.Discard, stream, 4000)
-		must(t, err)
+		setup.Must(t, err)
 		stream.Close()
 	}
 	awaitCost(3000 + 3*1001)

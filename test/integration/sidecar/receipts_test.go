@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -82,12 +83,12 @@ func TestReceiptsAcrossSidecars(t *testing.T) {
 		}
 		cheap := a.take(t, "quota", "bob", 500)
 		dear := a.take(t, "quota", "eve", 500)
-		must(t, operator.Change(operators, nil, "mode off"))
+		setup.Must(t, operator.Change(operators, nil, "mode off"))
 		awaitSwitch(true)
 		free := a.take(t, "quota", "joe", 500)
 		b.settle(t, cheap, 10, http.StatusOK)
 		b.settle(t, dear, 700, http.StatusOK)
-		must(t, operator.EndAll(operators))
+		setup.Must(t, operator.EndAll(operators))
 		awaitSwitch(false)
 		b.settle(t, free, 700, http.StatusOK)
 		for key, want := range map[string]int64{"bob": 10, "eve": 700, "joe": 0} {

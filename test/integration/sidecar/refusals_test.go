@@ -25,6 +25,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -50,7 +51,7 @@ func post(t *testing.T, url string, size, partSize int, headers ...string) int {
 	t.Helper()
 	address, path, _ := strings.Cut(strings.TrimPrefix(url, "http://"), "/")
 	conn, err := net.Dial("tcp", address)
-	must(t, err)
+	setup.Must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(program.WaitTimeout))
 	head := append([]string{"POST /" + path + " HTTP/1.1", "Host: shop.example", "X-User: greedy", fmt.Sprint("Content-Length: ", size)}, headers...)
@@ -74,7 +75,7 @@ func post(t *testing.T, url string, size, partSize int, headers ...string) int {
 // limitedRoutes returns a handler for each way to use the middleware. All deny the user "greedy".
 func limitedRoutes(t *testing.T, node *cluster.Node) map[string]http.Handler {
 	rule := bucket.MustRule("api", "100000/day")
-	must(t, node.Block(t.Context(), rule, "greedy", time.Hour))
+	setup.Must(t, node.Block(t.Context(), rule, "greedy", time.Hour))
 	newLimits := func(opts ...httpmw.Option) *httpmw.Limits {
 		return httpmw.New(node, httpmw.Header("X-User"), opts...).With(rule)
 	}
@@ -118,7 +119,7 @@ func TestRefusedUploadsHarmNobodyElse(t *testing.T) {
 	var closing, expecting atomic.Int64 // uploads that could cause a reset
 	for _, bind := range []string{seed, "127.0.0.1:0"} {
 		node := startNode(t, bind, seed)
-		must(t, node.WaitReady(t.Context()))
+		setup.Must(t, node.WaitReady(t.Context()))
 		routes = limitedRoutes(t, node)
 		mux := http.NewServeMux()
 		for name, h := range routes {

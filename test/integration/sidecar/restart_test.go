@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -26,7 +27,7 @@ func TestRestartedSidecarAdmitsNothingUsedUp(t *testing.T) {
 	if got := count(keys, take); got != fmt.Sprintf("map[200:%d]", keys) {
 		t.Fatalf("status counts = %s, want map[200:%d]", got, keys)
 	}
-	must(t, s.stop(syscall.SIGTERM))
+	setup.Must(t, s.stop(syscall.SIGTERM))
 	s.start()
 	for deadline := time.Now().Add(program.WaitTimeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) { // AwaitPort would be too late
 		if conn, err := net.Dial("tcp", s.api); err == nil {
@@ -71,7 +72,7 @@ func TestRestartsAndCrashesKeepTheCount(t *testing.T) {
 	}
 	for i, s := range sidecars {
 		clients := flood(10, apps[(i+1)%3], apps[(i+2)%3])
-		must(t, s.stop(syscall.SIGTERM))
+		setup.Must(t, s.stop(syscall.SIGTERM))
 		s.start()
 		awaitCluster(t, sidecars)
 		clients.Wait()

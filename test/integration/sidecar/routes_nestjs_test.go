@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -71,7 +72,7 @@ func TestRoutesInNestJS(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			dir := nodeProject(t, "testdata/nestjs/"+version)
-			must(t, os.CopyFS(dir, os.DirFS("testdata/nodejs/routes")))
+			setup.Must(t, os.CopyFS(dir, os.DirFS("testdata/nodejs/routes")))
 
 			paths := slices.Concat(nestJSWork, ownWork)
 			rows := append(slices.Clone(nestJSRows), routeRow{name: "a storm of hang-ups", run: func(r *routeTrial) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -85,7 +86,7 @@ func TestPythonManualOnUnixSockets(t *testing.T) {
 			}}}
 			for client, want := range map[string]int{address: 429, "203.0.113.100": 401} {
 				request, err := http.NewRequestWithContext(t.Context(), "POST", "http://127.0.0.1/login?user=mallory", nil)
-				must(t, err)
+				setup.Must(t, err)
 				request.Header.Set("X-Forwarded-For", client)
 				var response *http.Response
 				program.Await(t, func() error { response, err = proxy.Do(request); return err })

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -424,11 +425,11 @@ func (r *routeTrial) text(method, path, headers string) string {
 // write sends text on a new connection, which stays open until hangUp or the end of the row.
 func (r *routeTrial) write(method, path, text string) *routeRequest {
 	conn, err := net.Dial("tcp", r.address)
-	must(r.T, err)
+	setup.Must(r.T, err)
 	request := &routeRequest{t: r.T, name: method + " " + path, conn: conn, response: make(chan routeResponse, 1)}
 	r.Cleanup(request.hangUp)
 	_, err = io.WriteString(conn, text)
-	must(r.T, err)
+	setup.Must(r.T, err)
 	go func() { request.response <- readRouteResponse(conn, method) }()
 	return request
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
 )
@@ -93,9 +94,9 @@ func (s *sidecar) reset(t *testing.T) {
 func (s *sidecar) call(t *testing.T, path, body string, answer any) (status int) {
 	t.Helper()
 	response, err := http.Post("http://"+s.api+path, "application/json", strings.NewReader(body))
-	must(t, err)
+	setup.Must(t, err)
 	defer response.Body.Close()
-	must(t, json.NewDecoder(response.Body).Decode(answer))
+	setup.Must(t, json.NewDecoder(response.Body).Decode(answer))
 	return response.StatusCode
 }
 
@@ -108,7 +109,7 @@ type usage struct {
 func (s *sidecar) usage(t *testing.T, rule, key string) (u usage) {
 	t.Helper()
 	body, err := json.Marshal(fields{"rule": rule, "key": key})
-	must(t, err)
+	setup.Must(t, err)
 	if status := s.call(t, "/usage", string(body), &u); status != http.StatusOK {
 		t.Fatalf("status of /usage = %d, want 200", status)
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -113,13 +114,13 @@ func (v visit) observe(t *testing.T, url string) string {
 	address := strings.Trim(strings.TrimPrefix(url, "http:"), "/")
 	_, port, _ := net.SplitHostPort(address)
 	conn, err := net.Dial("tcp", address)
-	must(t, err)
+	setup.Must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(program.WaitTimeout))
 	head := append([]string{v.line + " HTTP/1.1", "Host: shop.example:" + port}, v.headers...)
 	fmt.Fprint(conn, strings.Join(head, "\r\n"), "\r\n\r\n", v.body)
 	response, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: strings.Fields(v.line)[0]})
-	must(t, err)
+	setup.Must(t, err)
 	if isRefusal := v.status == 0 && response.StatusCode/100 == 4; !isRefusal && response.StatusCode != v.status {
 		t.Errorf("status %d, want %d", response.StatusCode, v.status)
 	}
@@ -137,7 +138,7 @@ type siteCommand func(t *testing.T, dir string, hasLimit bool, replace func(stri
 
 func readSite(t *testing.T, name string) string {
 	text, err := os.ReadFile("testdata/sites/" + name)
-	must(t, err)
+	setup.Must(t, err)
 	return string(text)
 }
 

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -195,7 +196,7 @@ func TestSlotsOutliveSidecars(t *testing.T) {
 	}
 
 	for _, s := range tier.sidecars {
-		must(t, s.stop(syscall.SIGTERM))
+		setup.Must(t, s.stop(syscall.SIGTERM))
 		s.start()
 		awaitCluster(t, tier.sidecars)
 		checkHeld(s)
@@ -238,9 +239,9 @@ func TestBalancerPassesAHangUpOn(t *testing.T) {
 	balancer := startBalancer(t, []*sidecar{mock, mock, mock}, " 40s", " 1h")
 
 	conn, err := net.Dial("tcp", balancer.api)
-	must(t, err)
+	setup.Must(t, err)
 	fmt.Fprint(conn, "POST /acquire HTTP/1.1\r\nHost: shoal\r\nContent-Length: 0\r\n\r\n")
 	program.AwaitTrue(t, "the waiter", func() bool { return waiting.Load() == 1 })
-	must(t, conn.Close())
+	setup.Must(t, conn.Close())
 	program.AwaitTrue(t, "the waiter to leave", func() bool { return waiting.Load() == 0 })
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // site is a proxy with its API and an application.
@@ -32,7 +33,7 @@ func startSite(t *testing.T, p proxy, hasLogin bool, replacements ...string) sit
 	return s
 }
 
-func (s site) reset(t *testing.T) { must(t, s.node.Reset(t.Context(), s.rule, "127.0.0.1")) }
+func (s site) reset(t *testing.T) { setup.Must(t, s.node.Reset(t.Context(), s.rule, "127.0.0.1")) }
 
 // checkLogin checks that only the right password passes, and that guesses are counted.
 func (s site) checkLogin(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -94,12 +95,12 @@ func pathGuard(t *testing.T) string {
 func sendTarget(t *testing.T, url, target string, headers ...string) int {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.Trim(strings.TrimPrefix(url, "http:"), "/"))
-	must(t, err)
+	setup.Must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(program.WaitTimeout))
 	head := append([]string{"GET " + target + " HTTP/1.1", "Host: shop.example", "Authorization: Basic YW5uOnJpZ2h0"}, headers...)
 	fmt.Fprint(conn, strings.Join(head, "\r\n"), "\r\n\r\n")
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	must(t, err)
+	setup.Must(t, err)
 	return response.StatusCode
 }

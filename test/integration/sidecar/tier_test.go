@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -28,7 +29,7 @@ func (p tierProxy) reload(t *testing.T, balancer *sidecar) {
 	t.Helper()
 	workers := func() string { return read(t, fmt.Sprintf("/proc/%d/task/%[1]d/children", balancer.process.Pid)) }
 	before := workers()
-	must(t, balancer.process.Signal(p.reloadSignal))
+	setup.Must(t, balancer.process.Signal(p.reloadSignal))
 	program.AwaitTrue(t, "a new worker of "+p.name, func() bool { return workers() != before })
 }
 
@@ -36,7 +37,7 @@ func (p tierProxy) reload(t *testing.T, balancer *sidecar) {
 func restartAll(t *testing.T, sidecars []*sidecar, callers []*caller) {
 	t.Helper()
 	for _, s := range sidecars {
-		must(t, s.stop(syscall.SIGTERM))
+		setup.Must(t, s.stop(syscall.SIGTERM))
 		s.start()
 		awaitCluster(t, sidecars)
 		awaitSuccesses(t, callers, 8) // HAProxy needs two health checks to notice the sidecar
@@ -76,9 +77,9 @@ func TestStreamsThroughATier(t *testing.T) {
 
 	// nginx keeps offering the frozen sidecar, so only a caller that stays with another one gets so far.
 	callDuring(t, callers, func() {
-		must(t, sidecars[0].process.Signal(syscall.SIGSTOP))
+		setup.Must(t, sidecars[0].process.Signal(syscall.SIGSTOP))
 		awaitSuccesses(t, callers, 12)
-		must(t, sidecars[0].process.Signal(syscall.SIGCONT))
+		setup.Must(t, sidecars[0].process.Signal(syscall.SIGCONT))
 		awaitCluster(t, sidecars)
 	})
 
@@ -130,7 +131,7 @@ func TestFirstCallAfterAnIdleTimeout(t *testing.T) {
 // closed a connection. open counts the connections that the server hasn't closed.
 func startDeafRelay(t *testing.T, server string) (address string, open *atomic.Int64) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { listener.Close() })
 	open = new(atomic.Int64)
 	relay := func(client net.Conn) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/internal/testutil/certificate"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
@@ -39,7 +40,7 @@ func TestClientsOverTLS(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			renew := func(authority *certificate.Authority) {
-				must(t, os.Rename(write(t, dir, "new.pem", issue(t, authority, "sidecar")), filepath.Join(dir, "tls.pem")))
+				setup.Must(t, os.Rename(write(t, dir, "new.pem", issue(t, authority, "sidecar")), filepath.Join(dir, "tls.pem")))
 			}
 			renew(trusted)
 			s := startTLSSidecar(t, shoal, dir)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
@@ -25,7 +26,7 @@ func TestClosedIdleConnections(t *testing.T) {
 	terminate := func(t *testing.T) {
 		program.AwaitTrue(t, "the service's connections to end", func() bool {
 			var running int
-			must(t, admin.QueryRow("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'service'").Scan(&running))
+			setup.Must(t, admin.QueryRow("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'service'").Scan(&running))
 			return running == 0
 		})
 	}
@@ -58,14 +59,14 @@ func testUsesAfter(t *testing.T, db *sql.DB, fault func()) {
 	s := open(t, db, sqlstorage.PostgreSQL)
 	execute(t, db, "SELECT FROM shoal_snapshots") // Open has created the table
 	fault()
-	must(t, s.Save(t.Context(), "blob", nil))
+	setup.Must(t, s.Save(t.Context(), "blob", nil))
 	fault()
 	wantNames(t, s, "blob") // List checks the table first
-	must(t, s.Delete(t.Context(), "blob"))
+	setup.Must(t, s.Delete(t.Context(), "blob"))
 
 	node, _ := startAndTake(t, cluster.Config{Snapshots: s})
 	fault()
-	must(t, node.Close())
+	setup.Must(t, node.Close())
 	if _, left := startAndTake(t, cluster.Config{Snapshots: s}); left != 40 {
 		t.Errorf("%d tokens are left after a restart, want 40", left)
 	}
@@ -76,7 +77,7 @@ func fillPool(t *testing.T, db *sql.DB, n int) {
 	db.SetMaxIdleConns(n)
 	for range n {
 		conn, err := db.Conn(t.Context())
-		must(t, err)
+		setup.Must(t, err)
 		defer conn.Close() // only at the end, so that all connections differ
 	}
 }
@@ -90,13 +91,13 @@ func TestClosedConnectionOfAFullPool(t *testing.T) {
 			db.SetMaxOpenConns(1)
 			s := open(t, db, sqlstorage.PostgreSQL)
 			held, err := db.Conn(t.Context())
-			must(t, err)
+			setup.Must(t, err)
 			proxy.resetAll()
 			saved := make(chan error, 1)
 			go func() { saved <- s.Save(t.Context(), "blob", nil) }()
 			program.AwaitTrue(t, "Save to wait for a connection", func() bool { return db.Stats().WaitCount > 0 })
-			must(t, held.Close())
-			must(t, <-saved)
+			setup.Must(t, held.Close())
+			setup.Must(t, <-saved)
 		})
 	}
 }
@@ -106,7 +107,7 @@ func TestClosedConnectionOfAFullPool(t *testing.T) {
 func TestFailedConnectionIsNotRepeated(t *testing.T) {
 	server := postgres.New(t)
 	execute(t, connect(t, "pgx", server.URL("root")), "CREATE USER service PASSWORD 'right'")
-	must(t, os.WriteFile(server.Dir+"/data/pg_hba.conf", []byte("local all root trust\nlocal all service password\n"), 0o600))
+	setup.Must(t, os.WriteFile(server.Dir+"/data/pg_hba.conf", []byte("local all root trust\nlocal all service password\n"), 0o600))
 	server.Crash()
 	server.Start()
 	proxy := startProxy(t, server)

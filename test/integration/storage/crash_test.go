@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 	"github.com/shoal-dev/shoal/test/integration/internal/traffic"
@@ -82,7 +83,7 @@ type sidecars struct {
 
 func newSidecars(t *testing.T, database string) *sidecars {
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "rules.yaml"), []byte("rules: {quota: 1000/720h fixed}"), 0o600))
+	setup.Must(t, os.WriteFile(filepath.Join(dir, "rules.yaml"), []byte("rules: {quota: 1000/720h fixed}"), 0o600))
 	return &sidecars{t: t, shoal: program.BuildSidecar(t), dir: dir, database: database, secret: rand.Text(), charges: make([][]time.Time, customers)}
 }
 
@@ -128,14 +129,14 @@ func (s *sidecars) chargeFor(d time.Duration) {
 
 func (s *sidecars) used(customer int) int {
 	var usage struct{ Limits []struct{ Used int } }
-	must(s.t, json.Unmarshal(s.post("/usage", customer), &usage))
+	setup.Must(s.t, json.Unmarshal(s.post("/usage", customer), &usage))
 	return usage.Limits[0].Used
 }
 
 func (s *sidecars) post(path string, customer int) []byte {
 	request := strings.NewReader(fmt.Sprintf(`{"rule": "quota", "key": "%d"}`, customer))
 	body, err := bodyOf(http.Post("http://"+s.apis[customer%len(s.apis)]+path, "application/json", request))
-	must(s.t, err)
+	setup.Must(s.t, err)
 	return body
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 )
 
@@ -28,7 +29,7 @@ func TestPostgreSQL(t *testing.T) {
 			// A service starts for the first time during an outage.
 			server.Crash()
 			s, err := sqlstorage.Open(t.Context(), connect(t, driver, server.URL("root")), sqlstorage.PostgreSQL, "api")
-			must(t, err)
+			setup.Must(t, err)
 			if _, err := s.Load(t.Context(), "blob"); err == nil || errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("an outage looks like a missing blob: %v", err)
 			}
@@ -63,7 +64,7 @@ func testDatabase(t *testing.T, db *sql.DB, dialect sqlstorage.Dialect) {
 	replicas.Wait()
 	runSuite(t, func(t *testing.T, namespace string) cluster.Storage {
 		s, err := sqlstorage.Open(t.Context(), db, dialect, namespace)
-		must(t, err)
+		setup.Must(t, err)
 		return s
 	})
 	t.Run("dropped table", func(t *testing.T) { testDroppedTable(t, db, dialect) })
@@ -79,7 +80,7 @@ func testFewRights(t *testing.T, admin, service *sql.DB, dialect sqlstorage.Dial
 	}
 	execute(t, admin, dialect.Schema(), "GRANT SELECT, INSERT, UPDATE, DELETE ON shoal_snapshots TO service")
 	s, err := sqlstorage.Open(t.Context(), service, dialect, "api")
-	must(t, err)
+	setup.Must(t, err)
 	testBlobs(t, s)
 	execute(t, admin, dropTable)
 }

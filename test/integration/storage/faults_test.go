@@ -16,23 +16,24 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 func open(t *testing.T, db *sql.DB, dialect sqlstorage.Dialect) cluster.Storage {
 	s, err := sqlstorage.Open(t.Context(), db, dialect, t.Name())
-	must(t, err)
+	setup.Must(t, err)
 	return s
 }
 
 // startAndTake starts a standalone replica, and takes 30 tokens of 100.
 func startAndTake(t *testing.T, config cluster.Config) (node *cluster.Node, left int64) {
 	node, err := cluster.Start(t.Context(), config)
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { _ = node.Close() })
 	d, err := node.Take(t.Context(), bucket.MustRule("quota", "100/720h fixed"), "alice", 30)
-	must(t, err)
+	setup.Must(t, err)
 	return node, d.Remaining
 }
 
@@ -65,7 +66,7 @@ func testReadOnlyConnection(t *testing.T, db *sql.DB) {
 	if s.Save(t.Context(), "blob", nil) == nil {
 		t.Error("the connection isn't read-only")
 	}
-	must(t, s.Save(t.Context(), "blob", nil))
+	setup.Must(t, s.Save(t.Context(), "blob", nil))
 }
 
 // The database's name leads to a standby for a while. Connections to it stay open afterwards.
@@ -76,16 +77,16 @@ func TestSavingResumesAfterAStandby(t *testing.T) {
 	for _, driver := range []string{"pgx", pgxPool, "postgres"} {
 		t.Run(driver, func(t *testing.T) {
 			name := postgres.Server{Dir: primary.Dir + "/" + driver}
-			must(t, os.Symlink(standby.Dir, name.Dir))
+			setup.Must(t, os.Symlink(standby.Dir, name.Dir))
 			s := open(t, connect(t, driver, name.URL("root")), sqlstorage.PostgreSQL)
 			if s.Save(t.Context(), "blob", nil) == nil {
 				t.Error("the standby isn't read-only")
 			}
 			wantNames(t, s)
-			must(t, os.Remove(name.Dir))
-			must(t, os.Symlink(primary.Dir, name.Dir))
+			setup.Must(t, os.Remove(name.Dir))
+			setup.Must(t, os.Symlink(primary.Dir, name.Dir))
 			_ = s.Save(t.Context(), "blob", nil) // may still get the old connection
-			must(t, s.Save(t.Context(), "blob", nil))
+			setup.Must(t, s.Save(t.Context(), "blob", nil))
 		})
 	}
 }
@@ -94,7 +95,7 @@ func TestSavingResumesAfterAStandby(t *testing.T) {
 func testOtherEnvironment(t *testing.T, db *sql.DB, dialect sqlstorage.Dialect) {
 	s := open(t, db, dialect)
 	production, _ := startAndTake(t, cluster.Config{Snapshots: s, DigestKey: []byte(rand.Text())})
-	must(t, production.Close())
+	setup.Must(t, production.Close())
 	_, err := cluster.Start(t.Context(), cluster.Config{Snapshots: s, DigestKey: []byte(rand.Text())})
 	if !strings.Contains(fmt.Sprint(err), "another namespace") {
 		t.Errorf("the error lacks the remedy: %v", err)
@@ -104,7 +105,7 @@ func testOtherEnvironment(t *testing.T, db *sql.DB, dialect sqlstorage.Dialect) 
 // The server accepts connections, and never answers.
 func TestSilentServerHoldsNothingUp(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	setup.Must(t, err)
 	defer server.Close()
 	defer time.AfterFunc(time.Minute, func() { server.Close() }).Stop() // ends calls that hang
 	url := fmt.Sprintf("postgres://root@%s/app?sslmode=disable", server.Addr())

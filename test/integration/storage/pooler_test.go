@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/shoal-dev/shoal/contrib/sqlstorage"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 )
 
@@ -39,7 +40,7 @@ func TestPoolerMixesNoStatements(t *testing.T) {
 			for i := range 10 {
 				t.Run(fmt.Sprint("start ", i), func(t *testing.T) {
 					s, err := sqlstorage.Open(t.Context(), db, sqlstorage.PostgreSQL, "api")
-					must(t, err)
+					setup.Must(t, err)
 					testConcurrentUse(t, s)
 				})
 			}
@@ -47,7 +48,7 @@ func TestPoolerMixesNoStatements(t *testing.T) {
 			application.Wait()
 
 			var rows int
-			must(t, app.QueryRow("SELECT count(*) FROM orders").Scan(&rows))
+			setup.Must(t, app.QueryRow("SELECT count(*) FROM orders").Scan(&rows))
 			if rows != ordered || ordered == 0 {
 				t.Errorf("the application has inserted %d rows, and its table has %d", ordered, rows)
 			}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 )
 
@@ -21,7 +22,7 @@ type proxy struct {
 
 func startProxy(t *testing.T, server *postgres.Server) *proxy {
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
+	setup.Must(t, err)
 	p := &proxy{address: listener.Addr().String()}
 	var running sync.WaitGroup
 	running.Go(func() {

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
 
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
@@ -29,7 +30,7 @@ func connect(t *testing.T, driver, source string) *sql.DB {
 		return connectPool(t, source)
 	}
 	db, err := sql.Open(driver, source)
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(func() { db.Close() })
 	return db
 }
@@ -37,7 +38,7 @@ func connect(t *testing.T, driver, source string) *sql.DB {
 func connectPool(t *testing.T, source string) *sql.DB {
 	t.Helper()
 	pool, err := pgxpool.New(t.Context(), source)
-	must(t, err)
+	setup.Must(t, err)
 	t.Cleanup(pool.Close)
 	db := stdlib.OpenDBFromPool(pool)
 	t.Cleanup(func() { db.Close() })
@@ -48,7 +49,7 @@ func execute(t *testing.T, db *sql.DB, statements ...string) {
 	t.Helper()
 	for _, statement := range statements {
 		_, err := db.ExecContext(t.Context(), statement)
-		must(t, err)
+		setup.Must(t, err)
 	}
 }
 
@@ -66,7 +67,7 @@ default_pool_size = 1
 server_login_retry = 1
 ignore_startup_parameters = extra_float_digits
 `, p.Dir)
-	must(t, os.WriteFile(filepath.Join(p.Dir, "pgbouncer.ini"), []byte(config), 0o644))
+	setup.Must(t, os.WriteFile(filepath.Join(p.Dir, "pgbouncer.ini"), []byte(config), 0o644))
 	program.Start(t, p.Command("pgbouncer", "pgbouncer.ini"))
 	url = p.URL("root") + "&port=6432" // only names the socket
 	program.Await(t, connect(t, "pgx", url).Ping)
@@ -76,7 +77,7 @@ ignore_startup_parameters = extra_float_digits
 // startMariaDB starts a server with the database "app", and returns its address for the driver.
 func startMariaDB(t *testing.T) (address string) {
 	me, err := user.Current()
-	must(t, err)
+	setup.Must(t, err)
 	dir := t.TempDir()
 	options := []string{"--no-defaults", "--user=" + me.Username, "--datadir=" + dir + "/data", "--tmpdir=" + dir}
 	program.Must(t, exec.Command("mariadb-install-db", append(options, "--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve")...))

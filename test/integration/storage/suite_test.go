@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func TestDir(t *testing.T) {
@@ -37,12 +38,12 @@ func runSuite(t *testing.T, open func(t *testing.T, namespace string) cluster.St
 		for _, namespace := range namespaces {
 			s := open(t, namespace)
 			wantNames(t, s)
-			must(t, s.Save(t.Context(), "blob", []byte(namespace)))
+			setup.Must(t, s.Save(t.Context(), "blob", []byte(namespace)))
 		}
 		for _, namespace := range namespaces {
 			s := open(t, namespace)
 			wantBlob(t, s, "blob", []byte(namespace))
-			must(t, s.Delete(t.Context(), "blob"))
+			setup.Must(t, s.Delete(t.Context(), "blob"))
 		}
 	})
 }
@@ -51,12 +52,12 @@ func testBlobs(t *testing.T, s cluster.Storage) {
 	name, large := strings.Repeat("a-B0", 16), make([]byte, 5<<20)
 	rand.Read(large)
 	for _, data := range [][]byte{[]byte("\x00\xff'\\"), large, nil} {
-		must(t, s.Save(t.Context(), name, data))
+		setup.Must(t, s.Save(t.Context(), name, data))
 		wantBlob(t, s, name, data)
 		wantNames(t, s, name)
 	}
 	for range 2 {
-		must(t, s.Delete(t.Context(), name))
+		setup.Must(t, s.Delete(t.Context(), name))
 	}
 	wantNames(t, s)
 	if _, err := s.Load(t.Context(), name); !errors.Is(err, fs.ErrNotExist) {
@@ -88,11 +89,11 @@ func testRestart(t *testing.T, s cluster.Storage) {
 	quota := bucket.MustRule("quota", "100/720h fixed")
 	for _, want := range []int64{70, 40, 10} {
 		node, err := cluster.Start(t.Context(), cluster.Config{Snapshots: s})
-		must(t, err)
+		setup.Must(t, err)
 		if d, err := node.Take(t.Context(), quota, "alice", 30); err != nil || d.Remaining != want {
 			t.Errorf("%d tokens are left, want %d: %v", d.Remaining, want, err)
 		}
-		must(t, node.Close())
+		setup.Must(t, node.Close())
 	}
 }
 
@@ -107,12 +108,5 @@ func wantNames(t *testing.T, s cluster.Storage, want ...string) {
 	t.Helper()
 	if names, err := s.List(t.Context()); err != nil || !slices.Equal(names, want) {
 		t.Errorf("the names are %q, want %q: %v", names, want, err)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-retryablehttp"
 
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // direct is a RoundTripper that calls a handler.
@@ -39,9 +40,7 @@ func TestRetryableClient(t *testing.T) {
 			start := time.Now()
 			for i, want := range []int{1, 3, 5} {
 				response, err := client.Get("http://shop.example/")
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				response.Body.Close()
 				if response.StatusCode != http.StatusOK || requests != want {
 					t.Errorf("%s: call %d: %d after %d requests", name, i, response.StatusCode, requests)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // events sends an event, and a second event after the client has read the first.
@@ -196,9 +197,7 @@ func TestLimitInsideOfFeatures(t *testing.T) {
 func get(t *testing.T, server *httptest.Server, path string) *http.Response {
 	t.Helper()
 	response, err := server.Client().Get(server.URL + path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	if (response.ProtoMajor == 2) != server.EnableHTTP2 {
 		t.Errorf("GET %s used %s, want HTTP/2: %t", path, response.Proto, server.EnableHTTP2)
 	}

@@ -43,9 +43,7 @@ func TestFiberBehindHAProxy(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			node := setup.Node(t, cluster.Config{})
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer listener.Close()
 			go serve(node, listener)
 			proxy := program.StartHAProxy(t, listener.Addr().String())
@@ -83,15 +81,11 @@ func countPassed(t *testing.T, from, to, rest string) (passed int) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	for i := range 100 {
 		conn, err := dialer.Dial("tcp", to)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		_, _ = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: example.com\r\n"+strings.ReplaceAll(rest, "FORGED", fmt.Sprint("198.51.100.", i+1)))
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		conn.Close()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if response.StatusCode == http.StatusOK {
 			passed++
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Another parser of structured fields (RFC 9651) can read the headers, with any names of limits.
@@ -18,9 +19,7 @@ func TestFieldsAreStructured(t *testing.T) {
 		{Name: "monthly", Count: 7, Per: bucket.Month, Algorithm: bucket.FixedWindow, Calendar: true, Zone: "Europe/Berlin"},
 	}
 	several, err := bucket.NewRule("several", limits)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	for _, rule := range []*bucket.Rule{several, bucket.MustRule("slow", "2 concurrent"), bucket.MustRule("log", "3/minute log; penalty 2/hour")} {
 		h := http.Header{}
 		httpmw.SetHeaders(h, rule, bucket.Decision{Limit: rule.Limits()[0], Remaining: 3, RetryAfter: 1500e6, ResetAfter: 5e9})

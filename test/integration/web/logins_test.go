@@ -28,6 +28,7 @@ import (
 
 	"github.com/shoal-dev/shoal/contrib/ginmw"
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // loginLimit returns a limit of 5 failed logins, and its log.
@@ -67,9 +68,7 @@ func post(h http.Handler) func(string) int {
 func postToFiber(t *testing.T, app *fiber.App) func(string) int {
 	return func(password string) int {
 		response, err := app.Test(httptest.NewRequest("POST", "/login?"+password, nil), fiber.TestConfig{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		defer response.Body.Close()
 		return response.StatusCode
 	}
@@ -251,9 +250,7 @@ func TestLoginsInGRPC(t *testing.T) {
 	limits, _ := loginLimit(t)
 	server, _ := serveH2C(t, limits.Wrap(s))
 	conn, err := grpc.NewClient(server.Listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	checkLogins(t, true, func(password string) int {
 		_, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: password})

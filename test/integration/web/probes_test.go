@@ -12,6 +12,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // isProbe is the exemption in docs/http.md.
@@ -65,9 +66,7 @@ func TestOnlyProbesAreExempt(t *testing.T) {
 				for range requests {
 					r, _ := http.NewRequest(method, server.URL+target, nil)
 					w, err := server.Client().Do(r)
-					if err != nil {
-						t.Fatal(err)
-					}
+					setup.Must(t, err)
 					w.Body.Close()
 				}
 				// Some routers decode the path, and take a resembling request for a probe.

@@ -364,9 +364,7 @@ func TestStateSince(t *testing.T) {
 		d := New(newFakeCluster(t, 1))
 		defer d.Close()
 		state := func(query string) (s pageState) {
-			if err := json.Unmarshal(get(d, "/api/state"+query).Body.Bytes(), &s); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal(get(d, "/api/state"+query).Body.Bytes(), &s))
 			return s
 		}
 		post(d, "/api/start", "{}", nil)

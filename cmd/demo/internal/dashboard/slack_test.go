@@ -7,6 +7,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 func TestSlackWidensTheBound(t *testing.T) {
@@ -18,9 +19,7 @@ func TestSlackWidensTheBound(t *testing.T) {
 		{true, 20, 60, 3 * (10 + 10)}, // for each user, one allowance too many and one forgotten
 	} {
 		l, err := newLoad(nil, loadForm{Users: 3, Rate: 1, Limit: "40/second", Slack: tt.on}, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		ob := l.tally.Load().overshootBound
 		ob.recordMembershipChange(promise.Facts{Starts: 1, Vanished: 1, Replicas: 2})
 		if most, _ := ob.maxOvershoot(time.Second); l.rule.Slack() != tt.slack || l.bound.Burst != tt.burst || most != tt.afterCrash {
