@@ -108,6 +108,7 @@ func TestTwiceTheQuotaUntilMonday(t *testing.T) {
 		s.use(s.rules[0], "initech", 1000)
 		const field = "count:quota = 1000 per 1 month calendar"
 		s.want(s.browse("/peek", form("key", "acme")), `name="`+field+`"`)
+		s.want(s.browse("/limit", form("rule", "api@free", "key", "acme", field, "2000", "until", "1h")), "from 1,000 per calendar month (quota) to 2,000")
 		s.want(s.ask("POST", "/limit", form("rule", "api@free", "key", "acme", field, "2000", "count:5000/second", "", "until", "2000-01-03", "note", "Acme")),
 			"api@free: one key has 2,000 per calendar month (quota) until Mon 3 Jan 2000, 23:59 UTC. It took effect on 1 replica.")
 		time.Sleep(3*bucket.Day - time.Minute)
@@ -180,14 +181,14 @@ func TestOrderOfALookUp(t *testing.T) {
 		}
 		time.Sleep(time.Second) // only the quotas keep their usage
 		const ifOnPlan = "This applies only if the customer has this plan"
-		rates, slots := []*bucket.Rule{free, gold, search}, []*bucket.Rule{bucket.MustRule("api@basic", "2 concurrent"), moreSlots}
+		rates, slots := []*bucket.Rule{free, gold, search, s.rules[2]}, []*bucket.Rule{bucket.MustRule("api@basic", "2 concurrent"), moreSlots}
 		for key, tt := range map[string]struct {
 			rules []*bucket.Rule
 			want  []string
 		}{
-			"acme":   {rates, []string{"search bad Denied", "api@gold good Allowed for a cost of 1", "api@free warn " + ifOnPlan}},
-			"small":  {rates, []string{"api@free warn " + ifOnPlan, "api@gold good " + ifOnPlan, "search plain No usage"}},
-			"edited": {rates[:2], []string{"api@free warn " + ifOnPlan, "api@gold plain The key has used 2,000 of the 5,000 per calendar month (quota) under which it was last counted"}},
+			"acme":   {rates, []string{"search bad Denied", "api@gold good Allowed for a cost of 1", "api@free warn " + ifOnPlan, "api@trial plain No usage"}},
+			"small":  {rates[:3], []string{"api@free warn " + ifOnPlan, "api@gold good " + ifOnPlan, "search plain No usage"}},
+			"edited": {s.rules, []string{"api@free warn " + ifOnPlan, "api@gold plain The key has used 2,000 of the 5,000 per calendar month (quota) under which it was last counted", "api@trial plain No usage"}},
 			"busy":   {slots, []string{"api@large good Allowed", "api@basic warn " + ifOnPlan}},
 			"amce":   {rates[:2], []string{"api@free plain No usage", "api@gold plain No usage"}},
 		} {
