@@ -32,6 +32,7 @@ func TestConfigFaults(t *testing.T) {
 		{Config{Name: "a\x7f"}, []string{"Name", "printable ASCII"}},
 		{Config{Cluster: strings.Repeat("x", 256)}, []string{"Cluster", "at most 255 bytes"}},
 		{Config{Cluster: "${POD_NAMESPACE}/shop"}, []string{"Cluster", "set the missing environment variable"}},
+		{Config{Zone: "${ZONE}"}, []string{"Zone", "set the missing environment variable"}},
 		{Config{Cluster: "/shop"}, []string{"Cluster", "set the missing environment variable"}},
 		{Config{Cluster: "$(POD_NAMESPACE)/shop"}, []string{"Cluster", "set the missing environment variable"}},
 		{Config{Cluster: "a\nb"}, []string{"Cluster", "printable ASCII"}},

@@ -44,8 +44,8 @@ func TestStarvedReplicaWaitsForTheOwner(t *testing.T) {
 				if d, err := call(n, key, charge.Receipt); d.Degraded || err != nil {
 					t.Errorf("%s() = %+v, %v; want not degraded", name, d, err)
 				}
-				if m := n.Metrics(); m.SchedulingDelay == 0 || m.Unreachable > 0 {
-					t.Errorf("SchedulingDelay = %v, Unreachable = %d; want a delay, and 0", m.SchedulingDelay, m.Unreachable)
+				if m := n.Metrics(); m.SchedulingDelay == 0 || m.Forwarding.Sum == 0 || m.Unreachable > 0 {
+					t.Errorf("Metrics() = %+v, want a SchedulingDelay, time in Forwarding, and nobody Unreachable", m)
 				}
 			})
 		})
@@ -105,6 +105,11 @@ func TestOnlyEnforcedRulesWaitAtTheGate(t *testing.T) {
 					if tt.waits { // the abandoned request is refunded
 						time.Sleep(time.Second)
 						take(t, n, rule, "key", 10, true, 0)
+						n.lag.Record(tt.delay)
+						ctx, hangUp = context.WithCancel(t.Context())
+						if err := call(impatient{ctx, hangUp}, n, rule); err != nil {
+							t.Errorf("a denied %s() = %v, want no wait", name, err)
+						}
 					}
 				})
 			})

@@ -187,8 +187,8 @@ func TestLoweringsAreBounded(t *testing.T) {
 	for tag := range uint64(rules) {
 		s.RecordLowering(store.Digest{Hi: alice.Hi, Lo: alice.Lo + tag<<32}, clock.Instant(int64(tag)*minute))
 	}
-	if l := s.Lowerings(alice.Partition()); len(l) > 16 {
-		t.Errorf("%d lowerings are kept, want at most 16", len(l))
+	if l := s.Lowerings(alice.Partition()); len(l) > 16 || l[0].Time > l[len(l)-1].Time {
+		t.Errorf("Lowerings() = %v, want at most 16, and the oldest first", l)
 	}
 	rule, branch := newRule(t, 0, specTable["fixed window"]), newStore(0)
 	take(t, s, rule, "alice", 2, rules*minute)

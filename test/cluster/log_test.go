@@ -214,11 +214,14 @@ func TestLogNamesFailingDialsOnce(t *testing.T) {
 				s.Start(3)
 				s.Settle()
 				newcomer := s.Start(1, func(c *cluster.Config) { c.Network = wrap(c.Network) })[0]
-				time.Sleep(45 * time.Second)
+				const warning = `WARN msg="this replica can't reach any member`
+				if time.Sleep(8 * time.Second); newcomer.Log.Has(warning) {
+					s.Errorf("the log has %s before a connection had time to succeed", warning)
+				}
+				time.Sleep(37 * time.Second)
 				if !newcomer.Ready() {
 					s.Error("Ready() = false, want true")
 				}
-				const warning = `WARN msg="this replica can't reach any member`
 				if got := strings.Count(newcomer.Log.String(), warning); got != 1 {
 					s.Errorf("the log has %s %d times, want once", warning, got)
 				}

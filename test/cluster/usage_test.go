@@ -211,6 +211,9 @@ func TestDenialsSayWhy(t *testing.T) {
 		if _, d, _ := other.Acquire(s.Context(), jobs, owner.KeyOf(jobs, 0)); d.Reason != bucket.ByLimit {
 			t.Errorf("Acquire() = %+v, want the reason ByLimit", d)
 		}
+		if d, err := other.Peek(s.Context(), jobs, "any", 0); d.Allowed {
+			t.Errorf("Peek() for no slot = %+v, %v; want a denial", d, err)
+		}
 		s.Leave(other)
 		if d := other.MustTake(rule, "late", 1); d.Reason != bucket.ByPolicy {
 			t.Errorf("Take() after Close = %+v, want the reason ByPolicy", d)

@@ -83,6 +83,9 @@ func TestReportOfAbsence(t *testing.T) {
 		if b.Roster().names() != "a b c" {
 			t.Errorf("after a report about a silent member, b sees %s", b.Roster().names())
 		}
+		if c, d := b.Roster().ByID(all[2].Self().ID), before.ByID(all[3].Self().ID); b.indirectPingFailed(d, c) {
+			t.Error("b takes the silence of d for a report that c is absent")
+		}
 		net.HealAll()
 		within(t, time.Second, "d is back", func() bool { return agree(all, 4) })
 	})

@@ -1,8 +1,10 @@
 package port
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -33,6 +35,20 @@ func (l *fakeListener) Accept() (net.Conn, error) {
 	c := fakeConn{from: l.hosts[0]}
 	l.hosts = l.hosts[1:]
 	return c, nil
+}
+
+// gRPC clears the deadline after its handshake. Without its own, memberlist could wait forever.
+func TestGossipKeepsItsDeadline(t *testing.T) {
+	conn, peer := net.Pipe()
+	defer peer.Close()
+	accepted := &acceptedConn{limitedConn: &limitedConn{Conn: conn}}
+	accepted.dispatched.Store(true)
+	_ = conn.SetDeadline(time.Unix(1, 0))
+	_ = accepted.SetDeadline(time.Time{})
+	go peer.Write([]byte{0})
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("Read() = %v, want %v", err, os.ErrDeadlineExceeded)
+	}
 }
 
 func TestConnectionsAreLimited(t *testing.T) {

@@ -52,6 +52,10 @@ func TestLedger(t *testing.T) {
 	check("both answers", 1, 0) // for the next owner, if this one crashes
 	l.Forget(2)
 	check("a copy", 0, 0)
+	l.Add(rule, store.Digest{}, RequestCharge{Tokens: 3}, limit.Time{})
+	l.SealReport()
+	l.Forget(3)
+	check("a copy that overtakes the answer", 0, 0)
 }
 
 func TestNoteKeepsOnlyTheNewestIDs(t *testing.T) {

@@ -37,6 +37,17 @@ func TestReportGivesBackOnlyItsTokens(t *testing.T) {
 	}
 }
 
+// A refund can come just before or just after the owner's answer to its charge.
+func TestOnConfirmIsCalledOnce(t *testing.T) {
+	table, calls := newTable(1, 1), 0
+	report := table.Admit(take(bucket.MustRule("api", "100/hour; slack 10"), store.Digest{}, 2), 1)
+	table.OnConfirm(report, func(Outcome) { calls++ })
+	table.Confirm(allReports(table)[0], store.Verdict{Allowed: true}, 1, 2)
+	if table.OnConfirm(report, func(Outcome) { calls++ }); calls != 2 {
+		t.Errorf("%d of 2 callbacks have run", calls)
+	}
+}
+
 func TestReportForAnOwnerThatIsNoMemberLeaves(t *testing.T) {
 	table := newTable(2, 2, 3)
 	if isDue := table.dueInTick(0); isDue(&Report{}) || !isDue(&Report{openedAt: table.config.Now().Add(-2 * tick)}) {
