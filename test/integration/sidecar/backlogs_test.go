@@ -21,12 +21,15 @@ const backlogRules = `rules:
   tokens: 60000/minute
   paced: 4/second burst 1; 10000/day fixed
   few: 1/second burst 1; 10000/day fixed
-  slots: 4 concurrent
+  slots: 8 concurrent
 `
 
 const (
 	// backlogPeriod is how long the workers keep coming back.
 	backlogPeriod = 100 * time.Second
+	// workInASlot is long beside the time that a slot needs to reach the next worker, which the ideal
+	// rate ignores. Through the test's processes and a proxy, that is about 40 ms on two busy cores.
+	workInASlot = 2 * time.Second
 	// processesOfAPool share the workers. One process takes only 32 places, and the queue at the sidecars
 	// must be longer than one call may last.
 	processesOfAPool = 5
@@ -79,7 +82,7 @@ func (p *pool) isOver() bool {
 	return first != nil && time.Since(*first) >= backlogPeriod
 }
 
-// run makes one call, or works for a second in a slot. It fails the test unless that succeeds.
+// run makes one call, or works in a slot. It fails the test unless that succeeds.
 func (p *pool) run(c *client, op string, args fields) bool {
 	j := c.start(order{Op: op, Args: with(args, "key", p.key)})
 	o := j.next()
@@ -91,7 +94,7 @@ func (p *pool) run(c *client, op string, args fields) bool {
 		}
 	}
 	if o.Kind == "holding" {
-		time.Sleep(time.Second)
+		time.Sleep(workInASlot)
 		o = j.send("end").next()
 	}
 	if o.Kind != "ok" {
