@@ -95,7 +95,7 @@ func TestFailedStartLeavesNoSecret(t *testing.T) {
 		r.MustTake(monthly, "alice", 60)
 		time.Sleep(maxSaveDelay)
 		d.lose("secret")
-		if next, err := cluster.Start(s.Context(), cluster.Config{Snapshots: d}); err == nil {
+		if next, err := cluster.Start(s.Context(), cluster.Config{Snapshots: d, Log: setup.Log(t)}); err == nil {
 			_ = next.Close()
 			s.Fatal("Start() without the secret succeeded, want an error")
 		}
