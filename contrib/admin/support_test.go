@@ -171,7 +171,8 @@ var bucketRow = regexp.MustCompile(`(?s)class="bucket" data-rule="(.*?)".*?class
 // Denials come first, and then the plan under which the key was last counted.
 func TestOrderOfALookUp(t *testing.T) {
 	withPlans(t, func(s *server) {
-		free, gold, search, moreSlots := s.rules[0], s.rules[1], bucket.MustRule("search", "1/day"), bucket.MustRule("api@large", "5 concurrent")
+		free, gold, trial := s.rules[0], s.rules[1], s.rules[2]
+		search, moreSlots := bucket.MustRule("search", "1/day"), bucket.MustRule("api@large", "5 concurrent")
 		s.use(gold, "acme", 2000)
 		s.use(search, "acme", 1)
 		s.use(free, "small", 1000)
@@ -181,14 +182,14 @@ func TestOrderOfALookUp(t *testing.T) {
 		}
 		time.Sleep(time.Second) // only the quotas keep their usage
 		const ifOnPlan = "This applies only if the customer has this plan"
-		rates, slots := []*bucket.Rule{free, gold, search, s.rules[2]}, []*bucket.Rule{bucket.MustRule("api@basic", "2 concurrent"), moreSlots}
+		rates, slots := []*bucket.Rule{free, gold, search, trial}, []*bucket.Rule{bucket.MustRule("api@basic", "2 concurrent"), moreSlots}
 		for key, tt := range map[string]struct {
 			rules []*bucket.Rule
 			want  []string
 		}{
 			"acme":   {rates, []string{"search bad Denied", "api@gold good Allowed for a cost of 1", "api@free warn " + ifOnPlan, "api@trial plain No usage"}},
 			"small":  {rates[:3], []string{"api@free warn " + ifOnPlan, "api@gold good " + ifOnPlan, "search plain No usage"}},
-			"edited": {s.rules, []string{"api@free warn " + ifOnPlan, "api@gold plain The key has used 2,000 of the 5,000 per calendar month (quota) under which it was last counted", "api@trial plain No usage"}},
+			"edited": {[]*bucket.Rule{free, gold, trial}, []string{"api@free warn " + ifOnPlan, "api@gold plain The key has used 2,000 of the 5,000 per calendar month (quota) under which it was last counted", "api@trial plain No usage"}},
 			"busy":   {slots, []string{"api@large good Allowed", "api@basic warn " + ifOnPlan}},
 			"amce":   {rates[:2], []string{"api@free plain No usage", "api@gold plain No usage"}},
 		} {

@@ -20,7 +20,7 @@ var tlsSettings = regexp.MustCompile(`(?m)^ *(default-server ssl|ssl_|proxy_ssl_
 func startBalancer(t *testing.T, sidecars []*sidecar, replacements ...string) *sidecar {
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
-	config := balancerConfig(t, "haproxy", sidecars, append(replacements, "bind :7480", "bind "+address))
+	config := balancerConfig(t, "haproxy.cfg", sidecars, append(replacements, "bind :7480", "bind "+address))
 	process, _ := startProcess(t, dir, nil, "haproxy", "-W", "-db", "-n", "2000", "-f", write(t, dir, "haproxy.cfg", config))
 	program.AwaitPort(t, address)
 	return &sidecar{api: address, process: process}
@@ -31,27 +31,27 @@ func startNginxBalancer(t *testing.T, sidecars []*sidecar, replacements ...strin
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
 	// The upstream's name becomes the Host, which sidecars without a token must know.
-	config := balancerConfig(t, "nginx", sidecars, append(replacements, "listen 7480", "listen "+address, "upstream shoal", "upstream shop.example", "://shoal", "://shop.example"))
+	config := balancerConfig(t, "nginx.conf", sidecars, append(replacements, "listen 7480", "listen "+address, "upstream shoal", "upstream shop.example", "://shoal", "://shop.example"))
 	process, _ := startProcess(t, dir, nil, program.NginxCommand(t, dir, config)...)
 	program.AwaitPort(t, address)
 	return &sidecar{api: address, process: process}
 }
 
-// balancerConfig returns a configuration of the docs, with the addresses of the sidecars.
-func balancerConfig(t *testing.T, language string, sidecars []*sidecar, replacements []string) string {
+// balancerConfig returns a file of deploy/tier, with the addresses of the sidecars.
+func balancerConfig(t *testing.T, file string, sidecars []*sidecar, replacements []string) string {
 	t.Helper()
 	for i, s := range sidecars {
 		_, port, _ := net.SplitHostPort(s.operations)
 		printed := fmt.Sprintf("10.0.0.%d:7480", i+1)
 		replacements = append(replacements, printed+" port 7481", s.api+" port "+port, printed, s.api)
 	}
-	config := read(t, root+"/deploy/tier/"+map[string]string{"haproxy": "haproxy.cfg", "nginx": "nginx.conf"}[language])
+	config := read(t, root+"/deploy/tier/"+file)
 	if !sidecars[0].hasTLS {
 		config = strings.Replace(tlsSettings.ReplaceAllString(config, ""), "https://", "http://", 1)
 	}
 	config = strings.NewReplacer(replacements...).Replace(config)
 	if strings.Contains(config, "10.0.0.") {
-		t.Fatalf("%s would call a host of the docs:\n%s", language, config)
+		t.Fatalf("%s would call a host of the docs:\n%s", file, config)
 	}
 	return config
 }
