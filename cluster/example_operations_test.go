@@ -103,7 +103,7 @@ func ExampleNode_Block() {
 	d, err := node.Take(ctx, api, "203.0.113.7", 1)
 	fmt.Println(d.Allowed, d.RetryAfter.Round(time.Minute), err)
 
-	err = node.Block(ctx, api, "203.0.113.7", 0)
+	err = node.Unblock(ctx, api, "203.0.113.7")
 	if err != nil {
 		panic(err)
 	}

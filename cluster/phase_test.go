@@ -184,7 +184,7 @@ func arguments(t *testing.T, function reflect.Type, values ...any) (args []refle
 
 // checkError fails the test for an error that neither the phase nor the arguments explain.
 func checkError(t *testing.T, method string, err error) {
-	expected := []error{nil, bucket.ErrClosed, bucket.ErrNoOwner, bucket.ErrNotRateLimit, bucket.ErrNotConcurrencyLimit, bucket.ErrBadReceipt, ErrBadLease, ErrUnknownOverride, ErrNoQuota}
+	expected := []error{nil, bucket.ErrClosed, bucket.ErrNoOwner, bucket.ErrNotRateLimit, bucket.ErrNotConcurrencyLimit, bucket.ErrBadReceipt, ErrBadLease, ErrUnknownOverride, bucket.ErrNoQuota}
 	if !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		t.Errorf("%s() = %v, want one of %v", method, err, expected)
 	}

@@ -32,7 +32,7 @@ func (a *api) unblock(c call) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	if err := a.node.Block(c.ctx, rule, key, 0); err != nil {
+	if err := a.node.Unblock(c.ctx, rule, key); err != nil {
 		return reply{}, err
 	}
 	return done(), nil
