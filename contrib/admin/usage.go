@@ -29,10 +29,10 @@ func (a *admin) ownUsage(ctx context.Context, rule *bucket.Rule, key string) (bu
 
 // withoutSharedLimits removes from a key's usage the limits that may show a shared bucket. A
 // customer's per-minute bucket refills, and loses its room in a flood, while the monthly quota stays
-// the customer's own. Only an own bucket has CountedUnder.
+// the customer's own.
 func withoutSharedLimits(usage bucket.Usage) bucket.Usage {
 	if usage.Shared {
-		usage.Limits = slices.DeleteFunc(slices.Clone(usage.Limits), func(u bucket.LimitUsage) bool { return u.CountedUnder == bucket.Limit{} })
+		usage.Limits = slices.DeleteFunc(slices.Clone(usage.Limits), func(u bucket.LimitUsage) bool { return u.Shared })
 	}
 	return usage
 }
