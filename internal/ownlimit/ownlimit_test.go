@@ -69,6 +69,22 @@ func TestReportExpires(t *testing.T) {
 	})
 }
 
+// Customers keep their usage through quiet days, and so the report must last too.
+func TestReportLastsForTheLongestPeriod(t *testing.T) {
+	for text, days := range map[string]time.Duration{
+		"5/second; 1000/month calendar": 31, "9/week sliding": 14, "9/day sliding": 2, "9 per 400 days": 365,
+	} {
+		withNode(t, func(t *testing.T, node *cluster.Node) {
+			ownlimit.Report(t.Context(), node, bucket.MustRule("api@gold", text))
+			ownlimit.Report(t.Context(), node, bucket.MustRule("api@trial", "5/day"))
+			time.Sleep(days*bucket.Day + time.Hour)
+			wantReported(t, node, true)
+			time.Sleep(2 * bucket.Day)
+			wantReported(t, node, false)
+		})
+	}
+}
+
 func TestReportsAreCheapAndInvisible(t *testing.T) {
 	withNode(t, func(t *testing.T, node *cluster.Node) {
 		a, b := bucket.MustRule("api", "10/hour"), bucket.MustRule("api", "50/hour")
