@@ -301,7 +301,9 @@ func TestNewBanBringsANewQuestion(t *testing.T) {
 					setup.Must(s, s.node.Block(s.Context(), s.rules[0], "eve", d))
 				}
 				s.take("eve")
-				ban(earlierBan)
+				if earlierBan > 0 {
+					ban(earlierBan)
+				}
 				first := press(s.browse(path, form("rule", "api@free", "key", "eve")), "confirmed")
 				ban(bucket.Day)
 				page := s.browse(path, first)
