@@ -19,9 +19,9 @@ func TestBugsAreCaught(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
-			args := []string{"test", "./" + b.pkg, "-count=1", "-vet=off", "-tags=long", "-timeout=20m", "-overlay=" + b.overlay(t), "-run"}
+			args := []string{"test", "-count=1", "-vet=off", "-tags=long", "-timeout=20m", "-overlay=" + b.overlay(t), "-run"}
 			test := exec.CommandContext(t.Context(), "go", append(args, strings.Fields(b.test)...)...)
-			test.Dir = root
+			test.Dir = filepath.Join(root, b.pkg)
 			out, err := test.CombinedOutput()
 			if err == nil {
 				t.Fatalf("%s passes with the bug:\n%s", b.test, out)

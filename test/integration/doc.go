@@ -1,10 +1,11 @@
-// Package integration holds the tests that need third-party libraries or programs. It is a module
-// of its own, outside the workspace, so that users of Shoal get none of these dependencies.
+// Package integration holds the tests that are too slow for the quick run, or need more than Go:
+// those of real processes, of the real clock, of the docs, and of other people's software. It is a
+// module of its own, outside the workspace, so that users of Shoal get none of its dependencies.
 //
-//	cd test/integration
-//	GOWORK=off go test ./...
+//	go test -C test/integration ./docs
 //
-// That command needs only Go. The build tag "programs" adds the tests that need Chromium, curl,
-// proxies, databases or Prometheus, and "root" those that start Docker or Kubernetes. A test that
-// can't run fails. .ci/run installs the programs and sets the tags.
+// Without a build tag, a test needs only Go. The tag "programs" adds the tests that need Chromium,
+// curl, proxies, databases or Prometheus, "root" those that need network namespaces, Docker or
+// Kubernetes, and "nightly" the largest ones. A test that can't run fails. The scripts in .ci install
+// the programs and set the tags.
 package integration

@@ -10,7 +10,7 @@
 // out after 2 s. Errors and log messages never contain the password.
 //
 // No other package imports the MySQL driver, so programs that embed Shoal don't get the driver.
-// TestEmbed in test/docs checks this.
+// TestEmbed in test/integration/docs checks this.
 package atlas
 
 import (

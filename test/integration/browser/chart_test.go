@@ -34,7 +34,7 @@ const largestText = `[...document.querySelectorAll(".live *")].filter(e => e.che
 // TestChartOfTheREADME takes the pictures in which a replica is killed and starts again. To replace
 // them, run this in test/integration, on an idle machine:
 //
-//	SHOAL_PICTURES=$PWD/../../docs GOWORK=off go test -tags programs ./browser -run ChartOfTheREADME
+//	SHOAL_PICTURES=$PWD/../../docs go test -tags programs ./browser -run ChartOfTheREADME
 func TestChartOfTheREADME(t *testing.T) {
 	url := startDemo(t)
 	p := openDashboard(t, url, 1000, 900, "light")

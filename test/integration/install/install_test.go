@@ -30,7 +30,7 @@ func TestREADME(t *testing.T) {
 	}
 	shell := exec.Command("sh", "-ec", before+`printf %s "$SOURCE" >main.go; `+after+"go build")
 	shell.Dir = dir
-	shell.Env = append(os.Environ(), "SOURCE="+source, "GOWORK=")
+	shell.Env = append(os.Environ(), "SOURCE="+source)
 	program.Must(t, shell)
 }
 
@@ -44,6 +44,6 @@ func TestGoGet(t *testing.T) {
 		go build . $shoal/bucket/... $shoal/grpcmw $shoal/outgoing $shoal/contrib/...`
 	shell := exec.Command("sh", "-ec", script)
 	shell.Dir = t.TempDir()
-	shell.Env = append(os.Environ(), "ROOT="+program.Root(t), "GOWORK=")
+	shell.Env = append(os.Environ(), "ROOT="+program.Root(t))
 	program.Must(t, shell)
 }

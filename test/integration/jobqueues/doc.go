@@ -1,7 +1,7 @@
 // Package jobqueues has the examples for River and asynq from "Job queues" in docs/jobs.md. Its
 // tests run them on real servers:
 //
-//	GOWORK=off go test -tags programs ./jobqueues
+//	go test -tags programs ./jobqueues
 //
 // They need the Debian packages postgresql and redis-server.
 package jobqueues

@@ -1,7 +1,6 @@
 #!/bin/sh
 # Writes health.pb.gw.go. Needs protoc and health.proto (Debian: protobuf-compiler, grpc-proto).
 set -eu
-export GOWORK=off
 tmp=$(mktemp -d)
 trap 'rm -r "$tmp"' EXIT
 GOBIN=$tmp go install "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway@$(go list -m -f '{{.Version}}' github.com/grpc-ecosystem/grpc-gateway/v2)"

@@ -115,7 +115,7 @@ func buildProgram(dir, name string) error {
 	}
 	const script = `mkdir "$1/src"; tar -c --exclude-from=.dockerignore . | tar -x -C "$1/src"; cd "$1/src"; %s -o ../image/%s; rm -r "$1/src"`
 	cmd := exec.Command("sh", "-ec", fmt.Sprintf(script, build[1], build[2]), "sh", dir)
-	cmd.Dir, cmd.Env = repository, append(os.Environ(), "GOWORK=")
+	cmd.Dir = repository
 	_, err = program.Output(cmd)
 	return err
 }

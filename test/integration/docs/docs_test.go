@@ -19,7 +19,7 @@ import (
 
 // TestMain runs the tests in the root of the repository.
 func TestMain(m *testing.M) {
-	if err := os.Chdir("../.."); err != nil {
+	if err := os.Chdir("../../.."); err != nil {
 		panic(err)
 	}
 	m.Run()

@@ -2,7 +2,7 @@
 // kill and suspend processes and break links, and package judge compares all requests with the
 // table of promises.
 //
-//	go test -tags root -v ./test/processes/hosts
+//	go test -C test/integration -tags root -v ./processes/hosts
 //
 // The tests need Linux, root, control groups, and the commands ip (iproute2) and nft (nftables).
 // They take about four minutes. The testbed is a bridge and five hosts, and all traffic stays

@@ -17,7 +17,6 @@ import (
 var calls = flag.Int64("calls", 0, "how many calls TestRealClock makes; 0 chooses by the build tags")
 
 func TestRealClock(t *testing.T) {
-	size.Long(t)
 	goroutines := runtime.NumGoroutine()
 	log, secret := new(sim.Log), []byte(rand.Text()+rand.Text())
 	l := newLoad(t, func(seeds []string) *cluster.Node {
@@ -47,7 +46,6 @@ func TestRealClock(t *testing.T) {
 }
 
 func TestTickingClock(t *testing.T) {
-	size.Long(t)
 	watchdog := startWatchdog(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := sim.New(t)

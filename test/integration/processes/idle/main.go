@@ -3,8 +3,8 @@
 // Command idle measures the CPU time of replicas without requests, beside bare memberlist with the
 // same rate of probes:
 //
-//	go run ./test/processes/idle                     # 1, 3 and 10 replicas, five runs of 10 s each
-//	go run ./test/processes/idle -sizes 3 -runs 1
+//	go run -C test/integration ./processes/idle                     # 1, 3 and 10 replicas, five runs of 10 s each
+//	go run -C test/integration ./processes/idle -sizes 3 -runs 1
 //
 // Each replica is a process of its own, and all run on this machine. The runs of both kinds
 // alternate, so that other programs disturb both alike. The program fails if Shoal takes more than

@@ -5,14 +5,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // Some packages add pages to http.DefaultServeMux when they are imported. docs/security.md names the
 // one that comes with Shoal, and the build tag that omits it.
 func TestPagesOnTheDefaultMux(t *testing.T) {
-	size.Long(t)
 	const tag, trace = "grpcnotrace", "golang.org/x/net/trace"
 	withPages := []string{"expvar", "net/http/pprof", trace}
 	for tags, want := range map[string][]string{"": {trace}, tag: nil} {

@@ -3,8 +3,8 @@
 // while replicas join and leave. The same load runs on real nodes with the real clock, and in
 // simulated time with a clock that ticks at each reading:
 //
-//	go test ./test/stress -v -run RealClock -calls 5000000
-//	go test ./test/stress -v -run TickingClock
+//	go test -C test/integration ./stress -v -run RealClock -calls 5000000
+//	go test -C test/integration ./stress -v -run TickingClock
 //
 // The tests check states, not speed: every call returns, nothing panics or leaks, no slot or window
 // is over its limit, quotas have counted exactly the costs of their requests, and all is free at the

@@ -1,7 +1,7 @@
 // Scale measures what users feel when a replica joins a cluster with a million buckets.
 //
-//	go run ./test/processes/scale                 # a million keys, 10,000 requests per second
-//	go run ./test/processes/scale -keys 100000 -rate 5000
+//	go run -C test/integration ./processes/scale                 # a million keys, 10,000 requests per second
+//	go run -C test/integration ./processes/scale -keys 100000 -rate 5000
 //
 // Three replicas own the buckets and decide a steady load. Then a fourth replica joins, and a
 // quarter of the buckets moves. Each replica is a process, with real sockets on loopback.

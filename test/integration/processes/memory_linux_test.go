@@ -12,13 +12,11 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // A flooded node with the default MaxMemory fits a pod of 512Mi. The test measures the whole process,
 // so the other tests of this package keep their replicas in child processes.
 func TestFloodFitsAPod(t *testing.T) {
-	size.Long(t)
 	const mebibyte = 1 << 20
 	debug.SetGCPercent(100) // the default, whatever the environment says
 	service := make([]byte, 40*mebibyte)

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
@@ -23,7 +22,7 @@ import (
 func buildNext(t *testing.T) (program string) {
 	here, err := os.Getwd()
 	must(t, err)
-	root, dir := filepath.Join(here, "../../.."), t.TempDir()
+	root, dir := filepath.Join(here, "../../../.."), t.TempDir()
 	original, changed := filepath.Join(root, "transport/frame.go"), filepath.Join(dir, "frame.go")
 	text, err := os.ReadFile(original)
 	must(t, err)
@@ -122,7 +121,6 @@ func (s *service) check(after string) {
 
 // Nothing is forgotten when buckets pass from one release to the other, in either direction.
 func TestUpgradeAndRollback(t *testing.T) {
-	size.Long(t)
 	this, next, written := os.Args[0], buildNext(t), t.TempDir()
 	t.Run("transfers", func(t *testing.T) {
 		s := newService(t, written)

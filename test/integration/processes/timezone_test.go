@@ -12,7 +12,6 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/test/processes/child"
 	"github.com/shoal-dev/shoal/test/processes/replica"
 )
@@ -49,7 +48,6 @@ func databaseWith(t *testing.T, zone string) string {
 // One key has a time zone that its standby lacks, and the owner is killed. No other key is lost.
 // The test needs processes, because all nodes of one process have the same time zone database.
 func TestStandbyLacksATimeZone(t *testing.T) {
-	size.Long(t)
 	owner, address, err := replica.Start(t.Context(), replica.Config{Name: "owner", LogLevel: replica.Quiet},
 		child.Options{Env: []string{"ZONEINFO=" + databaseWith(t, "Atlantis")}})
 	setup.Must(t, err)

@@ -1,19 +1,3 @@
-// Package migrating runs the code of the guides in docs/migrating.
-//
-// Each Go block of a guide is a part of an Example in this package, or in contrib/envoyrls. The
-// test test/docs/docs_test.go compares the guides with the Examples. So the code in the guides
-// compiles, and its output is as the guides promise: the remaining tokens, the denied requests, and
-// the effect of a refund or a reset.
-//
-// The table of features in the guide for Flask-Limiter names the Examples of example_flask_test.go.
-//
-// Each Example uses a standalone node, which opens no socket. With Bind, Seeds and a Secret in the
-// cluster.Config, the same code runs on one of many replicas.
-//
-// The statements of the guides about other systems are not tested. Each guide names the version of
-// the other system.
-//
-// To change the code of a guide, change the Example first, and then copy the lines to the guide.
 package migrating
 
 import (
@@ -25,20 +9,11 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// start starts a standalone node.
-func start(ctx context.Context) *cluster.Node {
-	node, err := cluster.Start(ctx, cluster.Config{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	return node
-}
-
-func get(h http.Handler, paths ...string) {
+// show prints the status and the remaining tokens of a request for each path.
+func show(h http.Handler, paths ...string) {
 	for _, path := range paths {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
@@ -48,8 +23,7 @@ func get(h http.Handler, paths ...string) {
 
 // From Flask-Limiter: docs/migrating/flask-limiter.md.
 func Example_flaskLimiter() {
-	ctx := context.Background()
-	node := start(ctx)
+	node := start()
 	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
@@ -64,7 +38,7 @@ func Example_flaskLimiter() {
 	mux.Handle("GET /ping", page)                                                             // @limiter.exempt
 	mux.Handle("GET /key", limits.Rule("key", "5/minute", httpmw.Header("X-Key")).Wrap(page)) // key_func
 
-	get(mux, "/list", "/slow", "/slow", "/ping", "/key")
+	show(mux, "/list", "/slow", "/slow", "/ping", "/key")
 	// Output:
 	// /list 200 "49"
 	// /slow 200 "0"
@@ -76,7 +50,7 @@ func Example_flaskLimiter() {
 // From Gubernator: docs/migrating/gubernator.md.
 func Example_gubernator() {
 	ctx := context.Background()
-	node := start(ctx)
+	node := start()
 	defer node.Close()
 
 	// RateLimitReq{Name: "requests", UniqueKey: "account:12345", Hits: 1, Limit: 10, Duration: 60_000}
@@ -116,7 +90,7 @@ func Example_gubernator() {
 // From redis_rate: docs/migrating/redis_rate.md.
 func Example_redisRate() {
 	ctx := context.Background()
-	node := start(ctx)
+	node := start()
 	defer node.Close()
 
 	// limiter.Allow(ctx, "user:1", redis_rate.PerMinute(60))

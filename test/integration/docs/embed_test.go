@@ -11,14 +11,11 @@ import (
 	_ "github.com/shoal-dev/shoal/contrib/admin"
 	_ "github.com/shoal-dev/shoal/grpcmw"
 	_ "github.com/shoal-dev/shoal/httpmw"
-
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // The binary of a service contains only allowedModules and their requirements. NOTICE names the
 // license of each.
 func TestEmbed(t *testing.T) {
-	size.Long(t)
 	modulesOf := func(packages ...string) []string {
 		list := exec.Command("go", append([]string{"list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}"}, packages...)...)
 		out, err := list.Output()

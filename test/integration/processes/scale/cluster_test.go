@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 	"github.com/shoal-dev/shoal/ring"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -169,7 +168,6 @@ func processMemory() uint64 {
 // A tenth of the nodes joins at the same time, and a twentieth crashes at the same time. The time
 // is simulated, so the results don't depend on the speed of the machine.
 func TestManyNodes(t *testing.T) {
-	size.Long(t)
 	inTestCluster(t, func(c *testCluster) {
 		joins, crashes := max(*maxNodes/10, 1), max(*maxNodes/20, 1)
 		c.start(*maxNodes - joins)
@@ -184,7 +182,6 @@ func TestManyNodes(t *testing.T) {
 
 // TestTrafficAtRest logs what a node costs without requests.
 func TestTrafficAtRest(t *testing.T) {
-	size.Long(t)
 	for _, n := range []int{3, 10, 30} {
 		if n >= *maxNodes && n > 3 { // TestManyNodes logs the largest cluster
 			continue

@@ -12,7 +12,6 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // These tests limit clients as docs/migrating/flask-limiter.md advises, and check that a client gets
@@ -78,7 +77,6 @@ func TestApplicationLimitsCountOnlyPages(t *testing.T) {
 
 // A greedy client is banned for the rest of each hour, so it gets one minute's calls in an hour.
 func TestMetaLimitsBanForTheWindow(t *testing.T) {
-	size.Long(t)
 	withLimits(t, func(t *testing.T, limits *httpmw.Limits, _ *http.ServeMux) {
 		h := limits.SharedPenalty("abuse", "20/hour fixed").Rule("api", "10/minute fixed").Wrap(emptyPage)
 		if passed, _ := poll(h, time.Second, 24*time.Hour, "/"); passed != 240 {

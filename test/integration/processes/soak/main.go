@@ -1,7 +1,7 @@
 // Command soak runs a cluster of processes under load for a long time, and checks that no replica
 // uses more and more memory, goroutines or file descriptors.
 //
-//	go run ./test/processes/soak -minutes 30
+//	go run -C test/integration ./processes/soak -minutes 30
 //
 // There are five replicas with a secret. Three of them run the whole time. The other two are
 // replaced again and again: soak stops or kills the process, and starts a new process with the
@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	minutes := flags.Float64("minutes", 30, "duration of the test")
 	interval := flags.Duration("every", 10*time.Second, "time between two replacements")
 	rate := flags.Int("rate", 3000, "`requests` per second of each replica")
-	svg := flags.String("svg", "docs/soak.svg", "file for the chart; \"\" draws none")
+	svg := flags.String("svg", "../../docs/soak.svg", "file for the chart; \"\" draws none")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

@@ -2,7 +2,7 @@
 
 // Package export times the export of docs/usage.md on three real replicas:
 //
-//	go test -tags nightly -run - -bench . -benchtime 1x ./test/processes/export
+//	go test -C test/integration -tags nightly -run - -bench . -benchtime 1x ./processes/export
 package export
 
 import (

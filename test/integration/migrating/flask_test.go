@@ -28,7 +28,7 @@ func TestTableOfFeatures(t *testing.T) {
 	for _, e := range doc.Examples(files...) {
 		isProgram["Example"+e.Name] = e.Play != nil
 	}
-	text, err := os.ReadFile("../../docs/migrating/flask-limiter.md")
+	text, err := os.ReadFile("../../../docs/migrating/flask-limiter.md")
 	setup.Must(t, err)
 	rows := regexp.MustCompile("(?m)^\\|.*\\|.*\\| `(Example.*)` \\|$").FindAllStringSubmatch(string(text), -1)
 	for _, row := range rows {
