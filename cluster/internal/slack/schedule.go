@@ -24,6 +24,9 @@ const (
 	// maxUrgentKeys bounds the queue of keys to report at once. If it is full, a report is sent on
 	// the regular schedule.
 	maxUrgentKeys = 1024
+	// pollsPerAnswer is how many further polls each answered one permits. With 8, the polls of MaxKeys
+	// keys take seven round trips or ticks.
+	pollsPerAnswer = 8
 	// flushPollInterval is how often Flush checks for unconfirmed tokens.
 	flushPollInterval = time.Millisecond
 )
@@ -40,7 +43,7 @@ func (t *Table) Run(ctx context.Context) {
 			t.collectUrgent(due)
 			now := wall()
 			if i := now / tick; i != lastTick {
-				t.collect(due, t.dueInTick(int64(i)))
+				t.collect(due, t.rationPolls(t.dueInTick(int64(i))))
 				lastTick = i
 			}
 			t.send(due)
@@ -63,6 +66,26 @@ func (t *Table) dueInTick(i int64) func(*Report) bool {
 	overdue := t.config.Now().Add(-time.Duration(len(ids)) * tick)
 	return func(r *Report) bool {
 		return r.openedAt <= overdue || t.config.Owner(r.digest.Partition()) == owner
+	}
+}
+
+// rationPolls returns a predicate for one tick that selects the same reports as isDue, but only some
+// of the polls.
+//
+// A frozen owner leaves thousands of keys waiting for its answer, and polls for all of them would be
+// many times the usual traffic. So a tick has one poll, and more only as polls are answered, like
+// TCP's slow start (RFC 5681, section 3.1).
+func (t *Table) rationPolls(isDue func(*Report) bool) func(*Report) bool {
+	pollsLeft := 1 + pollsPerAnswer*t.answeredPolls.Swap(0)
+	return func(r *Report) bool {
+		if !r.isPoll() {
+			return isDue(r)
+		}
+		if pollsLeft == 0 || !isDue(r) {
+			return false
+		}
+		pollsLeft--
+		return true
 	}
 }
 

@@ -187,3 +187,54 @@ func TestAFullTableForgetsNoTightKey(t *testing.T) {
 		t.Error("no room after the blocks have ended")
 	}
 }
+
+func TestPollsGrowOnlyWithTheirAnswers(t *testing.T) {
+	table := newTable(2, 1, 2)
+	silence, plenty := store.Verdict{Degraded: true}, store.Verdict{Allowed: true, Remaining: 900}
+	request := func(i uint64) *store.Request { return take(api, store.Digest{Hi: i, Lo: i}, 1) }
+	now := clock.Instant(1)
+	// step plays a tick in which the owner gives each report the same answer.
+	step := func(what string, v store.Verdict, want int) {
+		t.Helper()
+		due := batches{}
+		table.collect(due, table.rationPolls(table.dueInTick(0)))
+		now++
+		for _, r := range due[1] {
+			table.Confirm(r, v, now, now)
+		}
+		if len(due[1]) != want {
+			t.Fatalf("%s: sent %d reports, want %d", what, len(due[1]), want)
+		}
+	}
+	for i := range uint64(100) {
+		table.Admit(request(i), now)
+	}
+	step("the charges", silence, 100)
+	step("a silent owner", silence, 1)
+
+	table.Observe(request(99), plenty, now+1, now+1)
+	table.Admit(request(99), now+1)
+	step("a poll that has got tokens", silence, 2)
+
+	if table.rationPolls(func(*Report) bool { return false })(&Report{asksAgain: true}) {
+		t.Error("a poll is sent before it is due")
+	}
+	table.Withdraw(table.Admit(request(100), now), 1)
+	step("a report that a refund has emptied", plenty, 2)
+	step("after one answered poll", silence, 9)
+	step("silent again", plenty, 1)
+	step("after one answered poll", plenty, 9)
+	step("after nine", plenty, 73)
+	step("the rest", plenty, 16)
+	if m := table.Metrics(); m.Keys != 0 {
+		t.Errorf("Metrics() = %+v, want no keys", m)
+	}
+}
+
+// BenchmarkAdmit measures a decision by slack, for a key that is already tracked.
+func BenchmarkAdmit(b *testing.B) {
+	table, r := newTable(2, 1, 2, 3), take(api, store.Digest{}, 1)
+	for b.Loop() {
+		table.Withdraw(table.Admit(r, 1), 1)
+	}
+}
