@@ -1,4 +1,4 @@
-//go:build long
+//go:build nightly
 
 package bugs_test
 
@@ -10,12 +10,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 func TestBugsAreCaught(t *testing.T) {
-	size.Nightly(t)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()

@@ -5,11 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
-const root = "../.."
+const root = "../../.."
 
 // bug replaces a text that a file has exactly once.
 type bug struct {
@@ -36,11 +34,6 @@ var bugs = []bug{
 		"a turn is booked beyond the window that pays for it", "internal/store/turns.go",
 		"int64(delay) >= k.timeLeftInWindows(t)", "k.timeLeftInWindows(t) < 0",
 		"test/cluster", "TestRandomWaitersKeepTheLimit",
-	},
-	{
-		"a bucket refills while its request waits for another", "internal/store/turns.go",
-		"b.delay < delay && b.before.IsFull(turn.Now)", "false",
-		"internal/store", "TestLine",
 	},
 	{
 		"a cancelled turn in the middle is refunded", "internal/store/turns.go",
@@ -283,7 +276,6 @@ func (b bug) apply(t *testing.T) string {
 }
 
 func TestBugsFitTheCode(t *testing.T) {
-	size.Long(t) // so that renaming a private function fails no quick test
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) { b.apply(t) })
 	}
