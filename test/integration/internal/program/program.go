@@ -29,19 +29,24 @@ func Root(t testing.TB) string {
 // BuildDemo builds cmd/demo, and returns the path of the program.
 func BuildDemo(t testing.TB) string {
 	t.Helper()
-	return build(t, "demo")
+	return Build(t, "cmd/demo")
 }
 
 // BuildSidecar builds cmd/shoal, and returns the path of the program.
 func BuildSidecar(t testing.TB) string {
 	t.Helper()
-	return build(t, "shoal")
+	return Build(t, "cmd/shoal")
 }
 
-func build(t testing.TB, name string) (path string) {
+// Build builds the program in a directory of the repository, and returns the path of a copy.
+//
+// "go build" would link the program anew for each test, but "go run" keeps it in Go's cache.
+func Build(t testing.TB, dir string) (path string) {
 	t.Helper()
-	path = filepath.Join(t.TempDir(), name)
-	Must(t, exec.Command("go", "build", "-C", filepath.Join(Root(t), "cmd", name), "-o", path))
+	path = filepath.Join(t.TempDir(), filepath.Base(dir))
+	run := exec.Command("go", "run", "-C", filepath.Join(Root(t), dir), "-exec", `sh -c 'cp "$0" "$COPY"'`, ".")
+	run.Env = append(os.Environ(), "COPY="+path)
+	Must(t, run)
 	return path
 }
 
