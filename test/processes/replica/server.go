@@ -102,34 +102,45 @@ type Charge struct {
 	Tokens int64
 }
 
-// Charge takes tokens from each key, until the owner has decided.
+// Charge takes tokens from each key, until a request has been allowed and the owner has answered.
+//
+// A denial doesn't show that the key has been charged. An owner that is late charges a request that
+// this replica has already denied, denies the next try for that reason, and then gets the refund.
 func (s *Server) Charge(c Charge, _ *child.None) error {
-	return c.askOwners(s.Node.Take, c.Tokens, func(int, bucket.Decision) {})
+	return c.each(func(rule *bucket.Rule, i int) error {
+		isCharged := false
+		return poll("an allowed request and an answer of the owner", func() (bool, error) {
+			d, err := s.Node.Take(context.Background(), rule, c.Key(i), c.Tokens)
+			isCharged = isCharged || d.Allowed
+			return isCharged && !d.Degraded, err
+		})
+	})
 }
 
 // Remaining returns the tokens that each key has left according to its owner.
 func (s *Server) Remaining(k Keys, tokens *[]int64) error {
 	*tokens = make([]int64, k.Count)
-	return k.askOwners(s.Node.Peek, 0, func(i int, d bucket.Decision) { (*tokens)[i] = d.Remaining })
+	return k.each(func(rule *bucket.Rule, i int) error {
+		return poll("an answer of the owner", func() (bool, error) {
+			d, err := s.Node.Peek(context.Background(), rule, k.Key(i), 0)
+			(*tokens)[i] = d.Remaining
+			return !d.Degraded, err
+		})
+	})
 }
 
-// operation is Take or Peek of a node.
-type operation func(context.Context, *bucket.Rule, string, int64) (bucket.Decision, error)
-
-// askOwners calls decided with the owner's decision for each key. Several calls run at once.
-func (k Keys) askOwners(ask operation, tokens int64, decided func(i int, d bucket.Decision)) error {
+// each calls f for each key. Several calls run at once.
+func (k Keys) each(f func(rule *bucket.Rule, i int) error) error {
 	const workers = 64
 	var wg sync.WaitGroup
 	rule, errs := k.Rule(), make([]error, workers)
 	for w := range workers {
 		wg.Go(func() {
 			for i := w; i < k.Count; i += workers {
-				d, err := AskOwner(func() (bucket.Decision, error) { return ask(context.Background(), rule, k.Key(i), tokens) })
-				if err != nil {
+				if err := f(rule, i); err != nil {
 					errs[w] = fmt.Errorf("%s: %w", k.Key(i), err)
 					return
 				}
-				decided(i, d)
 			}
 		})
 	}
@@ -137,14 +148,12 @@ func (k Keys) askOwners(ask operation, tokens int64, decided func(i int, d bucke
 	return errors.Join(errs...)
 }
 
-// AskOwner calls ask until the decision is the owner's. On a busy machine an owner is sometimes
-// late.
-func AskOwner(ask func() (bucket.Decision, error)) (bucket.Decision, error) {
+// poll calls try until it is done. On a busy machine an owner is sometimes late.
+func poll(awaited string, try func() (isDone bool, err error)) error {
 	for began := time.Now(); time.Since(began) < WaitTimeout; time.Sleep(pollInterval) {
-		d, err := ask()
-		if err != nil || !d.Degraded {
-			return d, err
+		if isDone, err := try(); isDone || err != nil {
+			return err
 		}
 	}
-	return bucket.Decision{}, fmt.Errorf("no owner has answered for %v", WaitTimeout)
+	return fmt.Errorf("waited %v in vain for %s", WaitTimeout, awaited)
 }
