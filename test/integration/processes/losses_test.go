@@ -67,7 +67,8 @@ func TestZoneIsKilled(t *testing.T) {
 	c.wantCounts(promise.Crash)
 }
 
-// On two cores the new replicas starve each other, and the old ones.
+// On two cores the new replicas starve each other, and the old ones. The test needs both cores for
+// itself: with much less CPU, partitions lose their owners, as docs/internals/bounds.md says.
 func TestThirtyStartAtOnce(t *testing.T) {
 	c := newCluster(t, "", "", "")
 	var joiners []*child.Process

@@ -207,7 +207,11 @@ func (l *load) callAnything(r *replica) {
 	case 5:
 		_, _ = r.Usage(ctx, k.rule, k.name)
 	case 6:
-		_ = r.Block(ctx, k.rule, k.name, time.Duration(tokens)*time.Millisecond)
+		if tokens == 0 {
+			_ = r.Unblock(ctx, k.rule, k.name)
+		} else {
+			_ = r.Block(ctx, k.rule, k.name, time.Duration(tokens)*time.Millisecond)
+		}
 	case 7:
 		_ = r.Reset(ctx, k.rule, k.name)
 	case 8:

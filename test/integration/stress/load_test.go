@@ -19,9 +19,9 @@ const (
 	callersOfEachKind        = 12
 	callersOfEachRefundedKey = 2
 
-	// starvationDelay is the least scheduling delay that excuses a failed Close. Close has 10 s, and
-	// a handover waits for the CPU only about twenty times in a row.
-	starvationDelay = 500 * time.Millisecond
+	// starvationDelay is the least scheduling delay that excuses a failed Close. From this delay on, a
+	// node stretches its timeouts of a second, but Close still has only 10 s.
+	starvationDelay = 100 * time.Millisecond
 )
 
 // load is a cluster, and the goroutines that call it.
