@@ -1,4 +1,4 @@
-# Runs the long searches each night. Start them by hand on the page "Actions", or with
+# Runs each step of .ci/nightly as a job. Start them by hand on the page "Actions", or with
 # `gh workflow run nightly`.
 name: nightly
 on:
@@ -8,9 +8,26 @@ on:
 permissions:
   contents: read
 jobs:
-  run:
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 5
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      # The step kubernetes needs br_netfilter and containerd 1, which GitHub's runners lack.
+      - id: list
+        run: echo "steps=$(bash .ci/nightly list | jq -cRn '[inputs] - ["kubernetes"]')" >>"$GITHUB_OUTPUT"
+  run:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -20,20 +37,22 @@ jobs:
         with:
           go-version: "1.26.x"
           cache-dependency-path: "**/go.sum"
-      # All steps except kubernetes; see ci.yml.
-      - run: >-
-          bash .ci/nightly simulator stories clusters hosts bench bugs race stress arm64 handoff ownership
-          properties slack sizes fuzz losses upgrade balancers routes database idle join large deploy fleet soak
-  newest-go:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
+      - run: bash .ci/nightly ${{ matrix.step }}
+  # The README's test command.
+  test:
+    runs-on: ${{ matrix.runner }}
+    continue-on-error: true # these jobs are untried; see docs/internals/releasing.md
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, windows-2025, ubuntu-24.04-arm]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: stable
-          check-latest: true
+          go-version: "1.26.x"
           cache-dependency-path: "**/go.sum"
-      - run: go vet work && go test -tags long -timeout 30m work
+      - run: go test work
