@@ -69,6 +69,11 @@ func comparedCalls() map[string]comparedCall {
 			delay, err := w.limiter().AdmitJob(w.Context(), w.ruleOfAnn(), "ann", cost)
 			return delay.String(), err
 		},
+		"Quota": func(w *world, cost int64) (string, error) {
+			_, _ = w.limiter().Take(w.Context(), w.ruleOfAnn(), "ann", cost)
+			quota, err := w.limiter().Quota(w.Context(), w.ruleOfAnn(), "ann")
+			return fmt.Sprint(quota), err
+		},
 		"Usage":   usage,
 		"InForce": func(w *world, _ int64) (string, error) { return w.limiter().InForce(w.ruleOfAnn(), "ann").Text(), nil },
 

@@ -1,0 +1,56 @@
+package limit
+
+import "time"
+
+// This file reads and raises a quota, which is a calendar limit.
+
+// Period is one window of a quota, in UTC.
+type Period struct{ Start, End time.Time }
+
+// Contains reports whether t lies in the period.
+func (p Period) Contains(t time.Time) bool { return !t.Before(p.Start) && t.Before(p.End) }
+
+// PeriodAt returns the period that contains t. p must be a calendar limit.
+func (p *Part) PeriodAt(t time.Time) Period {
+	c, _ := newCalendar(p.Spec)
+	end := t.Add(time.Duration(c.timeLeft(Time{Wall: t.UnixNano()})))
+	return Period{c.boundaryNear(end, -1), end.UTC()}
+}
+
+// IsQuota reports whether p is a calendar limit that can hold tokens.
+func (p *Part) IsQuota() bool { return p.Spec.Calendar && p.Spec.Count > 0 }
+
+// AsQuota returns the bucket under a calendar limit, with at least the given usage. p must be a quota.
+//
+// A bucket that is such already stays under its own limit, which decides what carries over. A key
+// has used 1,300 of 1,000, and upgrades: unless a request converts the bucket, 300 count in the next
+// period. Any other bucket is converted to p, with a count that leaves no debt.
+func (b Bucket) AsQuota(p *Part, atLeast int64, t Time) Bucket {
+	used := b.Used(t)
+	if used > 0 && used >= atLeast && b.Part.IsQuota() {
+		return b
+	}
+	total := max(used, atLeast)
+	return b.ConvertedTo(p.withCount(total), t).Charge(total-used, t)
+}
+
+// withCount returns the quota p with at least the given count.
+func (p *Part) withCount(count int64) *Part {
+	if count <= p.Spec.Count {
+		return p
+	}
+	spec := p.Spec
+	spec.Count, spec.Burst = count, count
+	rule, _ := NewRule([]Part{{ID: p.ID, Spec: spec}}, 0) // can't fail: a quota is valid with any count
+	return &rule.Parts[0]
+}
+
+// CurrentPeriod returns the period that a result of AsQuota is in, and the tokens that count in it.
+// Those leave out the tokens that carry over.
+func (b Bucket) CurrentPeriod(t Time) (_ Period, used int64) {
+	window := b.Part.Algorithm.(*fixedWindow)
+	used, end := window.current(b.State, t)
+	// The clock of a former owner may have opened the window, so its end is only near a boundary.
+	middle := time.Unix(0, t.Wall+end-t.Now-window.Per/2)
+	return b.Part.PeriodAt(middle), min(used, window.Count)
+}
