@@ -82,7 +82,7 @@ func checkLeases(t *trial) {
 		for taken, calls := range callsOf {
 			if taken != c {
 				least += int64(count(t.surelyHolds(calls, c)))
-				most += int64(count(t.mayHold(calls, c)))
+				most += int64(count(t.mayHold(calls, c)) + count(t.mayKeepSlot(calls, c)))
 			}
 		}
 		counted := limit - 1 - c.Remaining
@@ -135,4 +135,20 @@ func (t *trial) mayHold(calls []*call, c *call) bool {
 		end = last.to
 	}
 	return c.from <= end
+}
+
+// mayKeepSlot reports whether the owner that decides c may count a lease a second time, as the slot
+// from which it was made.
+//
+// A acquires the lease, but its messages are late, and a renewal through B reaches the owner first.
+// A's counts don't name their slots, so the owner counts both until A's next counts arrive or expire.
+func (t *trial) mayKeepSlot(calls []*call, c *call) bool {
+	first := calls[0]
+	isRenewedElsewhere := slices.ContainsFunc(calls, func(change *call) bool {
+		return change.method == renewMethod && change.requester != first.requester && change.from <= c.to
+	})
+	mayBeLate := slices.ContainsFunc(t.outages, func(o *outage) bool {
+		return (o.degrades() || o.isLink()) && o.overlaps(first.span) && c.from-slotLifetime <= o.to
+	})
+	return isRenewedElsewhere && mayBeLate
 }

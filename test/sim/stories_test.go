@@ -94,6 +94,9 @@ func TestRegressions(t *testing.T) {
 		}}},
 		"two owners charged the requests of workers, and the sum had both": sim.Story(sim.Setup{Replicas: 2, Workers: 2},
 			sim.Event{Kind: "holders split", Nodes: []int{1}, For: 10_000 * ms, By: 300 * ms}),
+		"a renewal overtook the request for its slot": {Seed: 260014, Setup: sim.Setup{Replicas: 5, Workers: 1, Hurried: true}, Bursts: []sim.Burst{{}, {
+			{Kind: "steady delay", Nodes: []int{4}, For: 14_050 * ms, By: 1353 * ms},
+		}}},
 		"a lower limit locked keys out": sim.Story(sim.Setup{Replicas: 3, Idle: true},
 			sim.Event{Kind: "change limit", Nodes: []int{1}}),
 		"crashed replicas looked alive, so nobody loaded their snapshots": sim.Story(sim.Setup{Replicas: 4, Disks: "shared", Idle: true},
