@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -102,5 +103,122 @@ func TestReplacedIncarnationReturnsIfItAnswers(t *testing.T) {
 		}
 		net.Host("10.0.1.1").Kill()
 		within(t, 3*time.Second, "the first b is back", func() bool { return all[0].Roster().byID[all[1].Self().ID] != nil && agree(all, 5) })
+	})
+}
+
+// crashLoop starts a replica, and kills and restarts it several times. It returns the last
+// incarnation.
+func crashLoop(t *testing.T, net *simnet.Net, restarts int) *Membership {
+	time.Sleep(formTimeout)
+	for i := 1; ; i++ {
+		ip := fmt.Sprint("10.0.1.", i)
+		m := start(t, at(net, ip, "z"))
+		time.Sleep(100 * time.Millisecond)
+		if i > restarts {
+			return m
+		}
+		net.Host(ip).Kill()
+		go m.Close()
+	}
+}
+
+// awaitRemoval waits until the replicas have dropped a crashed one from their rosters.
+func awaitRemoval(t *testing.T, limit time.Duration, crashed *Membership, replicas ...*Membership) {
+	t.Helper()
+	hasCrashed := func(m *Membership) bool { return m.Roster().byID[crashed.Self().ID] != nil }
+	within(t, limit, "all have given up "+crashed.Self().Name, func() bool { return !slices.ContainsFunc(replicas, hasCrashed) })
+}
+
+// There are enough holders to confirm a crash, but the dead incarnations have slowed gossip down.
+// After twelve restarts it would take 4 to 9 s.
+func TestCrashAfterACrashLoopIsNoticedSoon(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		all := startAll(t, net, 4)
+		z := crashLoop(t, net, size.Of(5, 12, 12))
+		net.Host("10.0.0.4").Crash()
+		awaitRemoval(t, 2*time.Second, all[3], all[0], all[1], all[2], z)
+	})
+}
+
+// Gossip still counts the replica that has left, and would wait 3 s for its confirmation.
+func TestCrashAfterALeaveIsNoticedSoon(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		all := startAll(t, net, 4)
+		time.Sleep(endedNodeTTL) // or even an endedAt of 0 would be recent
+		all[3].Announce()
+		all[3].Leave()
+		all[3].Close()
+		time.Sleep(rollCallPeriod + 2*time.Second)
+		net.Host("10.0.0.3").Crash()
+		awaitRemoval(t, 2*time.Second, all[2], all[0], all[1])
+	})
+}
+
+// The newcomer becomes a member too late for the first report of the absence.
+func TestNewcomerHearsOfACrashAfterACrashLoop(t *testing.T) {
+	size.Long(t)
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		all := startAll(t, net, 3)
+		z := crashLoop(t, net, 12)
+		time.Sleep(3 * time.Second)
+		net.Host("10.0.0.2").Crash()
+		time.Sleep(1300 * time.Millisecond)
+		newcomer := start(t, at(net, "10.0.0.9", "n"))
+		awaitRemoval(t, 1300*time.Millisecond, all[1], all[0], all[2], z, newcomer)
+	})
+}
+
+// c has failed a's roll call, but gossip still tells the newcomer that c is alive.
+func TestNewcomerIsToldOfAnAbsence(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		all := startAll(t, net, 3)
+		a, c := all[0], all[2]
+		net.Host("10.0.0.3").Kill()
+		a.known.setAbsent(c.Self().ID, true)
+		a.wakeRollCall.Send()
+		newcomer := start(t, at(net, "10.0.0.9", "n"))
+		within(t, 3*a.probeInterval(), "the newcomer knows that c is absent", func() bool { return newcomer.known.state(c.Self().ID).isAbsent })
+	})
+}
+
+// Gossip needs no confirmation from an asker, so an asker is no reason to call the roll.
+func TestAskerCausesNoRollCall(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		startAll(t, net, 3)
+		// traffic returns the bytes of the quietest second, which has no news and no push/pull.
+		traffic := func() int64 {
+			least := int64(math.MaxInt64)
+			for range 8 {
+				before := net.SentBytes()
+				time.Sleep(time.Second)
+				least = min(least, net.SentBytes()-before)
+			}
+			return least
+		}
+		without := traffic()
+		asker := at(net, "10.0.1.1", "w")
+		asker.AskOnly = true
+		start(t, asker)
+		if with := traffic(); with > 2*without {
+			t.Errorf("idle replicas send %d bytes a second with an asker, and %d without; want at most twice as many", with, without)
+		}
+	})
+}
+
+// During a deploy that changes RequestTimeout, b probes less often than a. A takeover needs both, so b
+// adopts the verdict of a's roll call. Gossip, which waits for the replica that has left, would take 3 s.
+func TestFirstVerdictOfARollCallCountsForAll(t *testing.T) {
+	simulate(t, func(t *testing.T, net *simnet.Net) {
+		patient := at(net, "10.0.0.2", "b")
+		patient.Timeout = 4 * defaultRequestTimeout
+		a, b := start(t, at(net, "10.0.0.1", "a")), start(t, patient)
+		c, d := start(t, at(net, "10.0.0.3", "c")), start(t, at(net, "10.0.0.4", "d"))
+		time.Sleep(newcomerPeriod)
+		d.Announce()
+		d.Leave()
+		d.Close()
+		time.Sleep(time.Second)
+		net.Host("10.0.0.3").Kill()
+		awaitRemoval(t, 2200*time.Millisecond, c, a, b)
 	})
 }
