@@ -25,6 +25,8 @@ export interface LimitOptions {
 export interface ShoalModuleOptions extends ShoalOptions, LimitOptions {
   /** A Limit for every route, and for every GraphQL operation that comes over HTTP. */
   limit?: OfRequest<Untyped, Charge | readonly Charge[]> | undefined;
+  /** A UserLimit for the same routes and operations. Return null for a request without a user. */
+  userLimit?: OfRequest<Untyped, Charge | readonly Charge[]> | undefined;
 }
 
 /** Enforces the decorators, and provides a Shoal to all modules. Import it once. */
@@ -45,8 +47,8 @@ export function Limit<Request = Untyped>(
 ): ClassDecorator & MethodDecorator;
 
 /**
- * Charges a request after all guards, when it has its user and its slots. The class's limits and the
- * method's are charged together, or none of them.
+ * Charges a request after all guards, when it has its user and its slots. The module's userLimit,
+ * the class's and the method's are charged together, or none of them.
  */
 export function UserLimit<Request = Untyped>(
   chargeOf: OfRequest<Request, Charge | readonly Charge[]>,

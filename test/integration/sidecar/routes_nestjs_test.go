@@ -15,6 +15,9 @@ import (
 // nestJSWork are the routes that hold a slot of two, and work somewhere else than in their method.
 var nestJSWork = []string{"/late-file", "/pipe", "/interceptor", "/decorator", "/before", "/after"}
 
+// nestJSUnanswered are the routes that hold a slot of two, and answer no client that has hung up.
+var nestJSUnanswered = []string{"/silent", "/null", "/filter", "/late-filter"}
+
 // nestJSRows use the further routes of testdata/nodejs/routes/nest.mjs.
 var nestJSRows = []routeRow{
 	{name: "refusals and waiters that leave keep no connection", run: func(r *routeTrial) {
@@ -79,8 +82,11 @@ func TestRoutesInNestJS(t *testing.T) {
 				r.storm(slices.Concat(paths, []string{"/work", "/queued", "/stream", "/quota"})...)
 				awaitConnections(r)
 			}})
-			for _, path := range append(paths, "/silent") {
+			for _, path := range paths {
 				rows = append(rows, routeRow{name: "hang-ups in " + path[1:], run: func(r *routeTrial) { r.hangUpAgainAndAgain(path) }})
+			}
+			for _, path := range nestJSUnanswered {
+				rows = append(rows, routeRow{name: "hang-ups in " + path[1:], run: func(r *routeTrial) { r.hangUpAndEndWork(path) }})
 			}
 			testRoutes(t, []routeApp{
 				{name: "Express", start: nodeServer(dir, "nest.mjs"), dropsWaiters: true, ownRows: rows},

@@ -343,6 +343,17 @@ func (r *routeTrial) hangUpAgainAndAgain(path string) {
 	}
 }
 
+// hangUpAndEndWork also checks that the client for Node.js notices the end of the work.
+func (r *routeTrial) hangUpAndEndWork(path string) {
+	r.hangUpAgainAndAgain(path)
+	r.endWork()
+	ended := time.Now()
+	r.awaitFreeSlots()
+	if time.Since(ended) > time.Minute {
+		r.Error("the slots were freed only by the limit of two minutes on stuck work")
+	}
+}
+
 // stormStep is the longest time for which a storm's handlers work, and its clients stay. It exceeds the
 // interval at which the client for Node.js polls for the end of work.
 const stormStep = 80 * time.Millisecond

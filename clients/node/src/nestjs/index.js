@@ -24,9 +24,23 @@ const Hold = (slotOf, options) => decoratorOf(declarationOf("Hold", slotOf, opti
 /** @type {typeof api.SkipLimit} */
 const SkipLimit = () => decoratorOf(declarationOf("SkipLimit", () => null));
 
+/**
+ * Hides a parameter's type, or ValidationPipe would rebuild the Decision as if a client had sent it.
+ * @type {ParameterDecorator}
+ */
+const hideType = (prototype, name, index) => {
+  const types = Reflect.getOwnMetadata(
+    "design:paramtypes",
+    prototype,
+    /** @type {string} */ (name),
+  );
+  if (types) types[index] = Object;
+};
+
 /** @type {typeof api.Charged} */
 const Charged = createParamDecorator(
   (rule, context) => exchangeOf(context)?.locals.decisions?.[rule],
+  [hideType],
 );
 
 exports.Charged = Charged;

@@ -3,10 +3,11 @@ const core = require("@nestjs/core");
 const { Denied } = require("../errors.js");
 const { rejectUnknown } = require("../route.js");
 const { ROUTE_LIMIT, Shoal } = require("../shoal.js");
-const { declarationOf, hasDeclarations, MODULE } = require("./declarations.js");
+const { declarationOf, MODULE } = require("./declarations.js");
 const { DeniedException, RouteExchange } = require("./exchange.js");
-const { FirstGuard } = require("./guards.js");
+const { FirstGuard, IS_FIRST_GUARD } = require("./guards.js");
 const { prepareHandlers } = require("./handlers.js");
+const { putClsGuardFirst } = require("./nestjs-cls.js");
 
 /** @import { ShoalModuleOptions } from "../../types/nestjs.js" */
 
@@ -29,18 +30,40 @@ class ShoalModule extends ConfigurableModuleClass {
     super();
     this.#config = config;
     this.#discovery = discovery;
-    prepareClasses(discovery); // before NestJS makes the routes
   }
 
-  /** A global module's hook precedes that in which GraphQL makes its resolvers. */
+  /** NestJS calls this when all controllers exist, and before it makes their routes. */
+  configure() {
+    this.#prepare();
+    putClsGuardFirst(this.#config.getGlobalGuards());
+  }
+
+  /** A microservice has only this hook. It precedes that in which GraphQL makes its resolvers. */
   onModuleInit() {
-    if (!isInstalled(this.#config)) {
+    this.#prepare();
+  }
+
+  /** The server has closed. After this hook, NestJS may end the process at once. */
+  async onApplicationShutdown() {
+    await this.#guard?.releaseSlots();
+  }
+
+  get #guard() {
+    return this.#config.getGlobalGuards().find((guard) => guard instanceof FirstGuard);
+  }
+
+  #prepare() {
+    const guard = this.#guard;
+    if (!guard) {
       throw new TypeError(
         "ShoalModule depends on a provider with request scope; inject only singletons, " +
           "and read the request in the limit's function",
       );
     }
-    prepareClasses(this.#discovery); // by now, factories have returned their objects
+    const wrappers = [...this.#discovery.getControllers(), ...this.#discovery.getProviders()];
+    for (const { instance, metatype } of wrappers) {
+      if (instance) prepareHandlers(instance, metatype, guard);
+    }
   }
 }
 nest.Dependencies(core.ApplicationConfig, core.DiscoveryService)(ShoalModule);
@@ -67,35 +90,21 @@ nest.Module({
  * @param {core.HttpAdapterHost} httpAdapterHost
  */
 function install(options = {}, shoal, config, httpAdapterHost) {
-  const { limit, failOpen = false, url, token, timeout, ...unknown } = options;
-  rejectUnknown(unknown, "limit, failOpen, url, token or timeout");
+  const { limit, userLimit, failOpen = false, url, token, timeout, ...unknown } = options;
+  rejectUnknown(unknown, "limit, userLimit, failOpen, url, token or timeout");
   if (!(ROUTE_LIMIT in shoal)) {
     throw new TypeError('override Shoal with a FakeShoal of "shoal-ratelimit/testing"');
   }
-  if (isInstalled(config)) {
+  if (config.getGlobalGuards().some((guard) => IS_FIRST_GUARD in guard)) {
     throw new TypeError("import ShoalModule only once, or each request would be charged twice");
   }
-  const ofModule = limit === undefined ? [] : [declarationOf("Limit", limit)];
+  const ofModule = [];
+  if (limit !== undefined) ofModule.push(declarationOf("Limit", limit));
+  if (userLimit !== undefined) ofModule.push(declarationOf("UserLimit", userLimit));
   const guard = new FirstGuard(shoal, ofModule, failOpen);
   config.addGlobalGuard(guard);
   config.addGlobalFilter(Object.assign(new DeniedFilter(), { httpAdapterHost }));
   return guard;
-}
-
-/** @param {core.ApplicationConfig} config */
-function isInstalled(config) {
-  return config.getGlobalGuards().some((guard) => guard instanceof FirstGuard);
-}
-
-/** @param {core.DiscoveryService} discovery */
-function prepareClasses(discovery) {
-  for (const wrapper of [...discovery.getControllers(), ...discovery.getProviders()]) {
-    const isClass = wrapper.metatype && !wrapper.inject;
-    const type = isClass
-      ? wrapper.metatype
-      : Object.getPrototypeOf(wrapper.instance ?? {})?.constructor;
-    if (type && hasDeclarations(type)) prepareHandlers(type);
-  }
 }
 
 /** Answers the Denied of a handler's own call as that of a limit. */

@@ -1,36 +1,39 @@
-// What needs an application of its own in NestJS. The sidecar has the rules of routes_test.go.
+// What needs an application of its own in NestJS.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
+import { get } from "node:http";
 import { test } from "node:test";
 import { ApolloDriver } from "@nestjs/apollo";
 import * as nest from "@nestjs/common";
 import { REQUEST } from "@nestjs/core";
-import { GraphQLModule, Query, ResolveField, Resolver } from "@nestjs/graphql";
+import { GraphQLModule, Query, ResolveField, Resolver, Subscription } from "@nestjs/graphql";
 import { MessagePattern, Server } from "@nestjs/microservices";
-import { Test } from "@nestjs/testing";
+import { createClient } from "graphql-ws";
+import { ClsGuard, ClsModule, ClsServiceManager } from "nestjs-cls";
 import { lastValueFrom } from "rxjs";
-import { Denied, Shoal } from "shoal-ratelimit";
+import { Decision, Denied } from "shoal-ratelimit";
 import { Charged, Hold, Limit, ShoalModule, SkipLimit, UserLimit } from "shoal-ratelimit/nestjs";
 import { FakeShoal } from "shoal-ratelimit/testing";
-import { adapter, classOf, parameter } from "./decorate.mjs";
+import WebSocket from "ws";
+import { classOf, parameter } from "./decorate.mjs";
+import "./nest-wrappers.mjs";
+import { admissions, by, ok, serve, shoal, used } from "./serve.mjs";
 
 const { Controller, Get, UseGuards } = nest;
-const shoal = new Shoal();
-const ok = () => "OK";
-const by = (rule, key) => () => ({ rule, key: key ?? "k" });
-const used = async (rule, key) => (await shoal.call("/usage", { rule, key })).limits[0].used;
 const route = (...decorators) => classOf([Controller()], { get: [Get(), ...decorators, ok] });
 
-/** Starts an application, and returns its URL. */
-async function serve(t, metadata, { fake, configure } = {}) {
-  const builder = Test.createTestingModule({ imports: [ShoalModule.forRoot()], ...metadata });
-  if (fake) builder.overrideProvider(Shoal).useValue(fake);
-  const app = (await builder.compile()).createNestApplication(...adapter(), { logger: false });
-  await configure?.(app);
-  await app.listen(0, "127.0.0.1");
-  t.after(() => app.close());
-  return app.getUrl();
+async function ask(url, query, headers) {
+  const response = await fetch(`${url}/graphql`, {
+    method: "POST",
+    headers: { "content-type": "application/json", ...headers },
+    body: JSON.stringify({ query }),
+  });
+  return response.json();
 }
+
+const graphQL = (typeDefs, more) =>
+  GraphQLModule.forRoot({ driver: ApolloDriver, typeDefs, ...more });
 
 test("the steps have one order, and a skip drops only what is around it", async (t) => {
   const fake = new FakeShoal();
@@ -42,18 +45,20 @@ test("the steps have one order, and a skip drops only what is around it", async 
   const controllers = [
     classOf([Controller("sum"), UserLimit(by("class"))], {}, Base),
     classOf([Controller("skip"), SkipLimit()], {}, Base),
+    classOf([Controller("plain")], { get: [Get(), guard, ok] }),
   ];
-  const imports = [ShoalModule.forRootAsync({ useFactory: async () => ({ limit: by("module") }) })];
+  const options = { limit: by("module"), userLimit: by("everyone") };
+  const imports = [ShoalModule.forRootAsync({ useFactory: async () => options })];
   const url = await serve(t, { imports, controllers }, { fake });
   for (const [path, want] of [
-    ["/sum/all", "module base method guard slot class user"],
+    ["/sum/all", "module base method guard slot everyone class user"],
+    ["/plain", "module guard everyone"],
     ["/sum/own", "method"],
     ["/skip/all", "method guard slot user"],
   ]) {
     fake.reset();
     assert.equal((await fetch(url + path)).status, 200);
-    const admissions = fake.calls.filter((call) => call.path !== "/release");
-    assert.equal(admissions.map((call) => call.rule).join(" "), want);
+    assert.equal(admissions(fake), want);
   }
 });
 
@@ -89,8 +94,18 @@ test("limits that are charged together fail open only if all of them do", async 
 
 test("a slot leaves pipes alone, and a parameter gets the decision", async (t) => {
   const key = randomUUID();
+  const validation = nest.UsePipes(
+    new nest.ValidationPipe({ validateCustomDecorators: true, transform: true }),
+  );
+  const typed = Reflect.metadata("design:paramtypes", [Decision]); // as TypeScript emits it
   const Routes = classOf([Controller(), Hold(by("two", key)), UserLimit(by("ten", key))], {
-    settle: [Get("settle"), parameter(Charged("ten")), (decision) => decision.settle(5)],
+    settle: [
+      Get("settle"),
+      validation,
+      parameter(Charged("ten")),
+      typed,
+      (decision) => decision.settle(5),
+    ],
     parse: [Get(":id"), nest.UsePipes(nest.ParseIntPipe), parameter(nest.Param("id")), Array.of],
   });
   const url = await serve(t, { controllers: [Routes] });
@@ -99,33 +114,110 @@ test("a slot leaves pipes alone, and a parameter gets the decision", async (t) =
   assert.equal(await used("ten", key), 1 + 5);
 });
 
-test("GraphQL charges each operation, and none of the fields within it", async (t) => {
-  const key = randomUUID();
-  const Operations = classOf([Resolver("User")], {
-    me: [Query("me"), UserLimit(by("three", key)), () => ({})],
-    name: [ResolveField("name"), ok],
+test("a handler keeps the AsyncLocalStorage of an interceptor before its slot", async (t) => {
+  const storage = new AsyncLocalStorage();
+  const tenant = nest.UseInterceptors({
+    intercept: (_, next) => storage.run("acme", () => next.handle()),
   });
+  const Routes = classOf([Controller(), tenant], {
+    get: [Get(), Hold(by("slot")), () => storage.getStore()],
+  });
+  const url = await serve(t, { controllers: [Routes] }, { fake: new FakeShoal() });
+  assert.equal(await (await fetch(url)).text(), "acme");
+});
+
+test("a handler keeps the context of nestjs-cls's global guard", async (t) => {
+  const setup = (cls, context) => cls.set("tenant", context.getArgByIndex(0).headers.tenant);
   const imports = [
-    GraphQLModule.forRoot({
-      driver: ApolloDriver,
-      typeDefs: "type User { name: String } type Query { me: User }",
-      fieldResolverEnhancers: ["guards"],
-    }),
-    ShoalModule.forRoot({ limit: (request) => ({ rule: "ten", key: request.headers.user }) }),
+    ShoalModule.forRoot({ limit: by("module"), userLimit: by("user") }),
+    ClsModule.forRoot({ guard: { mount: true, setup } }),
   ];
-  const url = await serve(t, { imports, providers: [Operations] });
-  const response = await fetch(`${url}/graphql`, {
-    method: "POST",
-    headers: { "content-type": "application/json", user: key },
-    body: JSON.stringify({
-      query: "{ a: me { name } b: me { name } c: me { name } d: me { name } }",
-    }),
+  const Routes = classOf([Controller()], {
+    get: [Get(), () => ClsServiceManager.getClsService().get("tenant")],
   });
-  const { data, errors } = await response.json();
-  assert.equal(Object.values(data).filter((user) => user?.name === "OK").length, 3);
-  assert.equal(errors.map((error) => error.extensions.status).join(), "429");
-  assert.ok(errors[0].extensions.retryAfter > 0);
-  assert.equal(await used("ten", key), 4);
+  const url = await serve(t, { imports, controllers: [Routes] }, { fake: new FakeShoal() });
+  for (const tenant of ["acme", "initech", "hooli"]) {
+    assert.equal(await (await fetch(url, { headers: { tenant } })).text(), tenant);
+  }
+});
+
+test("no slot outlasts the application", async (t) => {
+  const key = randomUUID();
+  let request;
+  const endless = () => new Promise(() => request.destroy());
+  const Routes = classOf([Controller()], { get: [Get(), Hold(by("two", key)), endless] });
+  let app;
+  const url = await serve(t, { controllers: [Routes] }, { configure: (made) => (app = made) });
+  await new Promise((resolve) => (request = get(url).on("error", resolve)));
+  assert.equal(await used("two", key), 1);
+  await app.close();
+  assert.equal(await used("two", key), 0);
+});
+
+for (const [name, query] of Object.entries({
+  "at the top": (fields) => `{ ${fields} }`,
+  "behind a field that leads back to Query": (fields) => `{ viewer { ${fields} } }`,
+})) {
+  test(`GraphQL charges each operation ${name}, and none of the fields within it`, async (t) => {
+    const key = randomUUID();
+    const Operations = classOf([Resolver("User")], {
+      me: [Query("me"), UserLimit(by("three", key)), () => ({})],
+      viewer: [Query("viewer"), SkipLimit(), () => ({})],
+      name: [ResolveField("name"), ok],
+    });
+    const imports = [
+      graphQL("type User { name: String } type Query { me: User, viewer: Query }", {
+        fieldResolverEnhancers: ["guards"],
+      }),
+      ShoalModule.forRoot({ limit: (request) => ({ rule: "ten", key: request.headers.user }) }),
+    ];
+    const url = await serve(t, { imports, providers: [Operations] });
+    const fields = "a: me { name } b: me { name } c: me { name } d: me { name }";
+    const { data, errors } = await ask(url, query(fields), { user: key });
+    assert.equal(
+      Object.values(data.viewer ?? data).filter((user) => user?.name === "OK").length,
+      3,
+    );
+    assert.equal(errors.map((error) => error.extensions.status).join(), "429");
+    assert.ok(errors[0].extensions.retryAfter > 0);
+    assert.equal(await used("ten", key), 4);
+  });
+}
+
+test("an operation takes no slot, and meets the module's limits only over HTTP", async (t) => {
+  const fake = new FakeShoal();
+  async function* events() {
+    yield { event: "OK" };
+  }
+  const Mixed = classOf([Resolver(), Hold(by("slot")), UserLimit(by("class"))], {
+    get: [Get(), ok],
+    me: [Query("me"), ok],
+    event: [Subscription("event"), events],
+  });
+  const Queries = classOf([Resolver("Query")], { plain: [ResolveField("plain"), ok] });
+  const imports = [
+    graphQL("type Query { me: String, plain: String } type Subscription { event: String }", {
+      subscriptions: { "graphql-ws": true },
+      context: (from) => ({ req: from.extra?.request ?? from.req ?? from }),
+    }),
+    ShoalModule.forRoot({ limit: by("module"), userLimit: by("user") }),
+  ];
+  const url = await serve(t, { imports, providers: [Mixed, Queries] }, { fake });
+  for (const [field, want] of Object.entries({ me: "module user class", plain: "module user" })) {
+    assert.deepEqual(await ask(url, `{ ${field} }`), { data: { [field]: "OK" } });
+    assert.equal(admissions(fake), want);
+    fake.reset();
+  }
+  const client = createClient({
+    url: `${url.replace("http", "ws")}/graphql`,
+    webSocketImpl: WebSocket,
+  });
+  const results = [];
+  for await (const result of client.iterate({ query: "subscription { event }" }))
+    results.push(result);
+  await client.dispose();
+  assert.deepEqual(results, [{ data: { event: "OK" } }]);
+  assert.equal(admissions(fake), "class");
 });
 
 test("a message passes the limits of the module and of its class", async (t) => {
@@ -163,6 +255,14 @@ for (const [name, want, metadata, options] of [
   ["a limit in a value", /call take/, { providers: [{ provide: "a", useValue: new Service() }] }],
   ["a limit on a class without routes", /call take/, { providers: [classOf([Limit(by("api"))])] }],
   ["a slot in GraphQL", /call withSlot/, { providers: [service(Query("me"), Hold(by("slot")))] }],
+  [
+    "ClsGuard behind a limit",
+    /as middleware/,
+    {
+      imports: [ShoalModule.forRoot(), ClsModule.forRoot({ global: true })],
+      controllers: [route(UseGuards(ClsGuard), Limit(by("api")))],
+    },
+  ],
   ["a middleware on a route", /@Limit/, { controllers: [route(nest.UseInterceptors(old))] }],
   ...["useGlobalGuards", "useGlobalInterceptors"].map((use) => [
     `a middleware in ${use}`,
