@@ -1,6 +1,8 @@
 // The headers of a request with several checks. RateLimit and RateLimit-Policy are lists, but the
 // X-RateLimit-* headers describe one limit: that which has denied, or else the tightest.
 
+const { isTighter, mergeLists } = require("./ratelimit-lists.js");
+
 /**
  * The headers of a response, with the methods of Headers.
  * @typedef {object} ResponseHeaders
@@ -11,6 +13,8 @@
 
 /** @typedef {Record<string, string>} CheckHeaders Those of a decision or a denial, in lower case. */
 
+const LIMITS = "ratelimit";
+const POLICIES = "ratelimit-policy";
 const REMAINING = "x-ratelimit-remaining";
 const RESET = "x-ratelimit-reset";
 const OF_ONE_LIMIT = ["x-ratelimit-limit", REMAINING, RESET];
@@ -21,11 +25,31 @@ const OF_ONE_LIMIT = ["x-ratelimit-limit", REMAINING, RESET];
  * @param {CheckHeaders} check
  */
 function addHeaders(response, check) {
-  const isTightest = REMAINING in check && !hasTighterLimit(response, check);
+  const isTightest = REMAINING in check && isTighterThanShown(response, check);
   if (isTightest) for (const name of OF_ONE_LIMIT) response.delete(name);
-  for (const name in check) {
-    if (isTightest || !OF_ONE_LIMIT.includes(name)) response.append(name, check[name]);
+  const headers = { ...check, ...takeLists(response, check) };
+  for (const name in headers) {
+    const isShown = isTightest || !OF_ONE_LIMIT.includes(name);
+    if (isShown && headers[name]) response.append(name, headers[name]);
   }
+}
+
+/**
+ * Removes any lists from the response, and returns them merged with those of a check.
+ * @param {ResponseHeaders} response
+ * @param {CheckHeaders} check
+ * @returns {CheckHeaders}
+ */
+function takeLists(response, check) {
+  const earlier = { limits: response.get(LIMITS), policies: response.get(POLICIES) };
+  if (!earlier.limits && !earlier.policies) return {};
+  const { limits, policies } = mergeLists(earlier, {
+    limits: check[LIMITS],
+    policies: check[POLICIES],
+  });
+  response.delete(LIMITS);
+  response.delete(POLICIES);
+  return { [LIMITS]: limits, [POLICIES]: policies };
 }
 
 /**
@@ -53,10 +77,13 @@ function setDenialHeaders(response, denial) {
  * @param {ResponseHeaders} response
  * @param {CheckHeaders} check
  */
-function hasTighterLimit(response, check) {
-  const remaining = Number(response.get(REMAINING) ?? Infinity);
-  if (remaining !== Number(check[REMAINING])) return remaining < Number(check[REMAINING]);
-  return Number(response.get(RESET) ?? 0) >= Number(check[RESET] ?? 0);
+function isTighterThanShown(response, check) {
+  const shown = {
+    remaining: Number(response.get(REMAINING) ?? Infinity),
+    reset: Number(response.get(RESET) ?? 0),
+  };
+  const own = { remaining: Number(check[REMAINING]), reset: Number(check[RESET] ?? 0) };
+  return Number.isNaN(shown.remaining) || isTighter(own, shown);
 }
 
 exports.addHeaders = addHeaders;

@@ -1,7 +1,7 @@
 """The request that is being served. Middleware provides it, and limit and hold add to it."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Awaitable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import TypeVar
@@ -67,13 +67,13 @@ class Request(ABC):
         if not self.has_response:  # a WebSocket may charge each of its messages
             self._headers.add(headers)
 
-    def begin_response(self, own_names: Iterable[str]) -> list[tuple[str, str]]:
-        """Return the headers to add to those that the response has, in lower case."""
+    def begin_response(self, own: list[tuple[str, str]]) -> list[tuple[str, str]]:
+        """Return the response's own headers, with those of the checks in lower case."""
         if self.unawaited:
             raise RuntimeError("AsyncShoal.limit or hold was called without await; add it")
         self.has_response = True
         self._denials.clear()  # their tracebacks refer to this request
-        return self._headers.beside(own_names)
+        return self._headers.beside(own)
 
     def note_denial(self, denied: Denied) -> None:
         """Remember a denial that may reach the framework."""
