@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"log/slog"
@@ -166,8 +168,8 @@ func TestDatesOfARenewal(t *testing.T) {
 		{name: "its issuer has expired", issuer: -2 * day, want: "old", wantError: "expired at", expires: day},
 		{name: "too early", new: 3 * time.Hour, want: "old", wantError: "isn't valid before", expires: day},
 		{name: "no longer too early", new: 3 * time.Hour, pause: 3 * time.Hour, want: "new", wantError: "isn't valid before", expires: day},
-		{name: "after a start with an expired one", old: -2 * day, want: "new", wantError: "clients will reject", expires: day},
-		{name: "both have expired", old: -3 * day, new: -2 * day, want: "new", wantError: "clients will reject", expires: -day},
+		{name: "after a start with an expired one", old: -2 * day, want: "new", wantError: "clients may reject", expires: day},
+		{name: "both have expired", old: -3 * day, new: -2 * day, want: "new", wantError: "clients may reject", expires: -day},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			authority, now, log := certificate.NewAuthority(t), time.Now(), new(output)
@@ -189,6 +191,23 @@ func TestDatesOfARenewal(t *testing.T) {
 				t.Errorf("%s: the errors are %q, want %q", tt.name, text, tt.wantError)
 			}
 		})
+	}
+}
+
+// Clients accept some issuers that Go can't parse, such as one with a negative serial number.
+func TestIssuerThatGoCannotParse(t *testing.T) {
+	authority := certificate.NewAuthority(t)
+	leaf, key := authority.Issue(t, "leaf")
+	issuer, _ := pem.Decode([]byte(authority.PEM))
+	const firstByteOfSerial = 15 // after the heads of two sequences, the version, and its own head
+	issuer.Bytes[firstByteOfSerial] = 0x80
+	if _, err := x509.ParseCertificate(issuer.Bytes); err == nil {
+		t.Fatal("ParseCertificate() accepts the issuer, want an error")
+	}
+	pair, err := parseKeyPair(append([]byte(leaf), pem.EncodeToMemory(issuer)...), []byte(key))
+	setup.Must(t, err)
+	if got := len(pair.parsed.Certificate); got != 2 {
+		t.Errorf("the chain has %d certificates, want 2", got)
 	}
 }
 
