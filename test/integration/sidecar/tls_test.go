@@ -3,6 +3,8 @@
 package sidecar
 
 import (
+	"crypto/tls"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -87,8 +89,10 @@ func TestTierOverTLS(t *testing.T) {
 	for _, kind := range clientKinds {
 		drivers = append(drivers, kind.start(t, kind.project(t), "SSL_CERT_FILE="+roots, "NODE_EXTRA_CA_CERTS="+roots))
 	}
+	upper := trusted.NewIntermediate(t, "upper")
+	lower := upper.NewIntermediate(t, "lower")
 	for _, tt := range []struct{ name, certificate, want string }{
-		{"the right certificate", issue(t, trusted, "shoal.internal"), "ok"},
+		{"the right name below two intermediate CAs", issue(t, lower, "shoal.internal") + lower.PEM + upper.PEM, "ok"},
 		{"another name", issue(t, trusted, "other.internal"), "ShoalError"},
 		{"another authority", issue(t, certificate.NewAuthority(t), "shoal.internal"), "ShoalError"},
 	} {
@@ -105,9 +109,26 @@ func TestTierOverTLS(t *testing.T) {
 					}
 					c.take(fields{"rule": "api", "key": "ann"}).want(tt.want)
 				}
+				status := statusForHost(t, trusted, balancer.api, "other.internal")
+				if isServed := status == http.StatusOK; isServed != (tt.want == "ok") {
+					t.Errorf("a call with the Host other.internal = %d, want %s", status, tt.want)
+				}
 			})
 		}
 	}
+}
+
+// statusForHost sends a request to address, with a Host that HAProxy might take for the name to verify.
+func statusForHost(t *testing.T, trusted *certificate.Authority, address, host string) int {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+address+"/openapi.yaml", nil)
+	setup.Must(t, err)
+	request.Host = host
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted.Pool()}, DisableKeepAlives: true}
+	response, err := transport.RoundTrip(request)
+	setup.Must(t, err)
+	response.Body.Close()
+	return response.StatusCode
 }
 
 // With the lines of the docs, Python trusts the sidecar's CA beside the system's. It also keeps working
