@@ -160,7 +160,7 @@ func pythonCheckLimits(t *testing.T, s *sidecar, url string) {
 		pythonRequest(t, "POST", url+"/login?user=mallory", 401).Close()
 	}
 	pythonRequest(t, "POST", url+"/login?user=mallory", 429).Close()
-	s.call(t, "/adjust", `{"rule": "api", "key": "127.0.0.1", "cost": 10000}`, new(any))
+	s.call(t, "/adjust", `{"rule": "address", "key": "127.0.0.1", "cost": 10000}`, new(any))
 	pythonRequest(t, "GET", url+"/export", 429).Close()
 	if status := do(t, "GET", url+"/health", ""); status != http.StatusOK {
 		t.Errorf("status of /health = %d, want 200", status)
@@ -257,7 +257,7 @@ print(*(client.post("/login", params={"user": name}).status_code for name in nam
 		}
 	})
 	t.Run("the middleware's options", func(t *testing.T) {
-		s.call(t, "/block", `{"rule": "api", "address": "10.0.0.2", "seconds": 3600}`, new(any))
+		s.call(t, "/block", `{"rule": "address", "address": "10.0.0.2", "seconds": 3600}`, new(any))
 		main := `from fastapi.testclient import TestClient
 client = TestClient(app, client=("10.0.0.2", 1))
 refused = client.get("/unknown")

@@ -27,7 +27,7 @@ async function until(isReached) {
   for (let i = 0; i < 3000 && !(await isReached()); i++) await sleep(10);
   assert.ok(await isReached(), `${isReached}`);
 }
-await shoal.call("/reset", { rule: "api", address: "127.0.0.1" });
+await shoal.call("/reset", { rule: "address", address: "127.0.0.1" });
 
 const [prompt, hangUp] = ["p".repeat(400), new AbortController()];
 const whole = await ask("ann", prompt);

@@ -5,9 +5,9 @@ export function authenticate(request, _response, next) {
 }
 
 app.get("/settle", async (_request, response) => {
-  await response.locals.decisions.api.settle(4);
+  await response.locals.decisions.address.settle(4);
   await response.locals.decision.settle(10);
   response.send("settled");
 });
-export const settles = true;
+export const settledRule = "address";
 export const server = app.listen(0, "127.0.0.1");

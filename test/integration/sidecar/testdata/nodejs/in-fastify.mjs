@@ -4,9 +4,9 @@ export async function authenticate(request) {
 }
 
 app.get("/settle", async (_request, reply) => {
-  await reply.locals.decisions.api.settle(10);
+  await reply.locals.decisions.address.settle(10);
   return "settled";
 });
 await app.ready();
-export const settles = true;
+export const settledRule = "address";
 export const server = app.server.listen(0, "127.0.0.1");

@@ -10,5 +10,5 @@ app.get("/settle", async (c) => {
   await c.decisions.api.settle(10);
   return c.text("settled");
 });
-export const settles = true;
+export const settledRule = "api";
 export const server = serve({ fetch: app.fetch, port: 0, hostname: "127.0.0.1" });

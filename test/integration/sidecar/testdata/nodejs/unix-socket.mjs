@@ -15,6 +15,6 @@ async function statusFor(client) {
   const request = get({ socketPath, headers: { "x-forwarded-for": client } });
   return (await once(request, "response"))[0].resume().statusCode;
 }
-await shoal.block({ rule: "api", address: "203.0.113.1", seconds: 3600 });
+await shoal.block({ rule: "address", address: "203.0.113.1", seconds: 3600 });
 assert.deepEqual([await statusFor("203.0.113.1"), await statusFor("203.0.113.2")], [429, 200]);
 server.close().closeAllConnections();

@@ -24,7 +24,7 @@ function assertDenied(response) {
   assert.ok(response.headers.get("retry-after") >= 1 && response.headers.has("ratelimit"));
 }
 
-for (const rule of ["api", "downloads"]) await shoal.call("/reset", { rule, ...client });
+for (const rule of ["address", "api", "downloads"]) await shoal.call("/reset", { rule, ...client });
 const hangUp = new AbortController();
 const [whole, cut] = [await get("/export"), await get("/export", hangUp.signal)];
 assert.deepEqual([whole.status, cut.status], [200, 200]);
@@ -41,9 +41,9 @@ assert.equal(await whole.text(), "begin, end");
 await awaitSlots(0);
 assert.equal(streams.length, 2);
 
-if (settles) {
+if (settledRule) {
   assert.equal(await (await get("/settle")).text(), "settled");
-  assert.equal(await used("api"), 3 + 10);
+  assert.equal(await used(settledRule), 3 + 10);
 }
 
 if (typeof app !== "undefined" && app.inject) {

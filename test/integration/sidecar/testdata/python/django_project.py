@@ -23,7 +23,7 @@ async def read_rows_asynchronously():
 
 
 def by_address(request):
-    shoal.limit(rule="api", address=request.META["REMOTE_ADDR"])
+    shoal.limit(rule="address", address=request.META["REMOTE_ADDR"])
 
 
 def health(request):
