@@ -7,6 +7,9 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/find"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/format"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/judge"
 )
 
 // overrideDelay is how long after its end an override may still decide a request, because the end
@@ -23,7 +26,7 @@ type enforcement struct {
 
 // enforcementOf finds the modes of the known rules, and of the others that an override names.
 func (a *admin) enforcementOf(known []*bucket.Rule) enforcement {
-	e, byName := enforcement{namesByMode: map[bucket.Mode][]string{}}, groupByName(known)
+	e, byName := enforcement{namesByMode: map[bucket.Mode][]string{}}, find.GroupByName(known)
 	for _, rule := range known {
 		mode := a.node.InForce(rule, "").Mode()
 		if mode == bucket.Shadow && rule.Mode() == bucket.Shadow {
@@ -36,7 +39,7 @@ func (a *admin) enforcementOf(known []*bucket.Rule) enforcement {
 		if o.Digest != "" {
 			continue
 		}
-		switch mode := changeOf(o).Mode; {
+		switch mode := judge.ChangeOf(o).Mode; {
 		case !o.Ended.IsZero():
 			if mode == bucket.Off && o.Ended.After(e.offEnded) {
 				e.offEnded = o.Ended
@@ -51,24 +54,24 @@ func (a *admin) enforcementOf(known []*bucket.Rule) enforcement {
 }
 
 // problems returns the reasons why limits don't hold.
-func (e enforcement) problems(r cluster.RecentStatus) (problems sentences) {
+func (e enforcement) problems(r cluster.RecentStatus) (problems format.Sentences) {
 	if e.hasKillSwitch {
-		return sentences{"Limits aren't enforced, because of the kill switch."}
+		return format.Sentences{"Limits aren't enforced, because of the kill switch."}
 	}
 	for _, mode := range []bucket.Mode{bucket.Off, bucket.Shadow} {
 		names := slices.Compact(e.namesByMode[mode])
-		problems.addIf(len(names) > 0, fmt.Sprintf("Limits aren't enforced for the rules in mode %v: %s.", mode, abbreviateList(names)))
+		problems.AddIf(len(names) > 0, fmt.Sprintf("Limits aren't enforced for the rules in mode %v: %s.", mode, format.List(names)))
 	}
 	// The page doesn't know every rule, so it also goes by the decisions.
-	problems.addIf(r.Off > 0 && isOngoing(r.OffEpisode, offAlertDelay) && !e.hasOffEnded(r), describeOffDecisions(r))
+	problems.AddIf(r.Off > 0 && isOngoing(r.OffEpisode, offAlertDelay) && !e.hasOffEnded(r), describeOffDecisions(r))
 	return problems
 }
 
 // notices names the rules on trial. It also says that limits hold again, while the requests that
 // passed a rule that was off are recent.
-func (e enforcement) notices(r cluster.RecentStatus) (texts sentences) {
-	texts.addIf(len(e.onTrial) > 0, "Deployed in shadow mode, which counts but denies nobody: "+abbreviateList(slices.Compact(e.onTrial))+".")
-	texts.addIf(r.Off > 0 && e.hasOffEnded(r) && len(e.problems(r)) == 0, "Limits are enforced again. "+describeOffDecisions(r))
+func (e enforcement) notices(r cluster.RecentStatus) (texts format.Sentences) {
+	texts.AddIf(len(e.onTrial) > 0, "Deployed in shadow mode, which counts but denies nobody: "+format.List(slices.Compact(e.onTrial))+".")
+	texts.AddIf(r.Off > 0 && e.hasOffEnded(r) && len(e.problems(r)) == 0, "Limits are enforced again. "+describeOffDecisions(r))
 	return texts
 }
 
@@ -80,5 +83,5 @@ func (e enforcement) hasOffEnded(r cluster.RecentStatus) bool {
 
 func describeOffDecisions(r cluster.RecentStatus) string {
 	return fmt.Sprintf("In the last 5 minutes, %s passed a rule that was off, the last one %s ago.",
-		pluralize(r.Off, "request"), formatDuration(r.OffEpisode.SinceLast))
+		format.Plural(r.Off, "request"), format.Duration(r.OffEpisode.SinceLast))
 }

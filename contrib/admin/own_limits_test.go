@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -56,16 +55,21 @@ func TestNoVerdictWithoutTheCustomersLimit(t *testing.T) {
 			c.Fatal("want big to be allowed, and small to be denied")
 		}
 		idle := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: db.listed})
-		for tenant, tt := range map[string]struct{ limit, fact, want string }{"big": {"50/hour fixed", "20 of the 50", "Allowed for"}, "small": {"2/hour fixed", "2 of the 2", "Denied: "}} {
-			w := idle.ask("POST", "/peek", form("rule", "tenant", "key", tenant))
-			idle.want(w, tt.fact+" per hour fixed under which it was last counted")
+		for tenant, tt := range map[string]struct{ limit, fact, want string }{
+			"big": {"50/hour fixed", "tenant warn: 20 used. Denied", "Allowed for"}, "small": {"2/hour fixed", "tenant plain: 2 used. Allowed", "Denied: "},
+		} {
+			lookup := form("rule", "tenant", "key", tenant)
+			idle.wantCards(idle.browse("/peek", lookup), tt.fact+" if the customer has the usual 10 per hour fixed.")
+			w := idle.ask("POST", "/peek", lookup)
+			idle.want(w, `"IsConditional":true`)
 			idle.wantNot(w, "Decision")
-			idle.want(idle.browse("/peek", form("rule", "tenant", "key", tenant, "limit", tt.limit)), tt.want)
+			lookup.Set("limit", tt.limit)
+			idle.want(idle.browse("/peek", lookup), tt.want)
 		}
 		page := idle.browse("/peek", form("key", "big"))
 		idle.want(page, "<span>20 used</span>")
 		idle.wantNot(page, " left")
-		idle.want(idle.confirm("/give", form("rule", "tenant", "key", "big", "tokens", "1")), "50 per hour fixed: from 20 used to 19.")
+		idle.want(idle.confirm("/give", form("rule", "tenant", "key", "big", "tokens", "1")), "Per hour fixed: from 20 used to 19.")
 		idle.want(idle.browse("/peek", form("key", "nosuchcustomer")), "Check for a typo")
 		idle.ask("POST", "/block", form("rule", "tenant", "key", "big", "until", "1h"))
 		idle.want(idle.ask("POST", "/peek", form("rule", "tenant", "key", "big")), "Denied: the key is blocked")
@@ -84,7 +88,7 @@ func TestCustomerWithOtherPeriodsGetsNoVerdict(t *testing.T) {
 		idle := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: db.listed})
 		w := idle.browse("/peek", form("key", "acme"))
 		idle.want(w, "has another period, leaves no usage here")
-		idle.wantNot(w, "Allowed")
+		idle.wantCards(w, "tenant plain: No usage. Allowed if the customer has the usual")
 		idle.want(idle.browse("/peek", form("key", "acme", "limit", contract.Text())), "Options.Find")
 	})
 }
@@ -94,9 +98,8 @@ func TestExampleOfAnOwnLimitFitsTheRule(t *testing.T) {
 		rule := bucket.MustRule("tenant", text)
 		s := serverOn(t, newServer(t).node, admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{rule} }})
 		ownlimit.Report(t.Context(), s.node, rule)
-		page := s.browse("/peek", form("key", "acme")).Body.String()
-		_, example, _ := strings.Cut(page, `name="own" value="" placeholder="such as `)
-		example, _, _ = strings.Cut(example, `"`)
+		_, example, _ := strings.Cut(s.ask("POST", "/peek", form("key", "acme", "limit", "5000")).Body.String(), "write the limit as “")
+		example, _, _ = strings.Cut(example, "”")
 		s.want(s.browse("/peek", form("key", "acme", "limit", example)), "No usage: ")
 	}
 }
@@ -125,21 +128,19 @@ func TestCallsOfTheAPI(t *testing.T) {
 		take(`{"rule": "quota", "key": "acme", "cost": 1000}`)
 		idle.want(idle.ask("POST", "/peek", acme), "Denied: ")
 		take(`{"rule": "quota", "key": "acme", "limit": "5000/month calendar"}`)
-		idle.want(idle.ask("POST", "/peek", acme), "1,001 of the 5,000 per calendar month under which it was last counted")
+		idle.want(idle.ask("POST", "/peek", acme), "1,001 used. Denied if the customer has the usual 1,000 per calendar month.")
 		idle.want(idle.browse("/limit", form("rule", "quota", "all", "keys", "limit", "1200/month calendar", "until", "1h")), "lowers everybody who has more than 1,200")
 	})
 }
 
-func TestLimitsOfTheLastRequestAndOfFind(t *testing.T) {
+func TestFindKnowsTheOwnLimit(t *testing.T) {
 	var db tenantRules
 	s := serverOn(t, newServer(t).node, admin.Options{Rules: db.listed, Find: func(_ context.Context, name string) ([]admin.Bucket, error) {
 		return []admin.Bucket{{Rule: db.of(name), Key: name}}, nil
 	}})
 	serveBy(s.node, db.of)("big", 20)
 	w := s.browse("/peek", form("field:header X-Tenant", "big"))
-	s.want(w, "20 of the 50 per hour fixed")
-	s.wantNot(w, "verdict bad")
-	s.wantNot(w, "several plans")
+	s.wantCards(w, "tenant warn: 20 used. Denied if")
 
 	w = s.browse("/peek", form("field:customer", "big", "field:header X-Tenant", "big"))
 	s.want(w, "Allowed for a cost of 1.")
@@ -156,50 +157,108 @@ func withTenants(t *testing.T) (s *server, serve func(tenant string, requests in
 	return s, serve
 }
 
-// rowForm returns the hidden fields of the form in a page's first row that posts to path.
-func rowForm(page *httptest.ResponseRecorder, path string) url.Values {
-	_, row, _ := strings.Cut(page.Body.String(), `class="bucket"`)
-	_, f, _ := strings.Cut(row, `action="`+path+`"`)
-	return hiddenFields(f)
-}
-
+// The form for the customer's own limit is closed, and says that it only checks.
 func TestEnteredLimitStays(t *testing.T) {
 	s, _ := withTenants(t)
-	check := rowForm(s.browse("/peek", form("field:header X-Tenant", "big")), "peek")
-	check.Set("own", "5000")
-	page := s.browse("/peek", check)
-	s.want(page, "write the limit as “10 per 1 hour fixed”")
-	s.want(page, `name="own" value="5000" placeholder`)
-	s.want(page, "20 of the 50 per hour")
+	const count = "count:10 per 1 hour fixed"
+	page := s.browse("/peek", form("field:header X-Tenant", "big", "field:address", "192.0.2.1"))
+	s.want(page, `<details class="own"><summary>Check with their own limit`)
+	s.want(page, "This only checks, and changes nothing.")
+	refused := s.browse("/peek", rowForm(page, "peek", count, "many"))
+	s.wantResult(refused, "bad", "is not a whole number")
+	s.want(refused, `<details class="own" open>`)
 	s.want(s.ask("POST", "/peek", form("key", "big", "limit", "5000")), `"Error":"limit: write the limit as`)
 
-	check.Set("own", "60/hour fixed")
-	give := rowForm(s.browse("/peek", check), "give")
-	give.Set("tokens", "5")
-	s.want(s.browse("/give", give), "60 per hour fixed: from 20 used to 15.")
-	page = s.confirm("/give", give)
+	page = s.browse("/peek", rowForm(page, "peek", count, "60"))
+	s.wantCards(page, "tenant good: Only a check of the limit that you entered. Allowed", "api plain")
+	page = s.confirm("/give", rowForm(page, "give", "tokens", "5"))
+	s.wantResult(page, "good", "5 tokens back")
 	s.want(page, "15 used, 45 left")
-	s.want(page, "Allowed for a cost of 1.")
+	s.want(s.browse("/limit", rowForm(page, "limit", "count:60 per 1 hour fixed", "70", "until", "1h")), "from 60 per hour fixed to 70 per hour fixed.")
 }
 
-func TestLimitOfZeroHasOneRow(t *testing.T) {
-	s, serve := withTenants(t)
-	serve("barred", 2)
-	page := s.browse("/peek", form("key", "barred"))
-	s.want(page, "last request at this replica brought 0 per hour fixed.")
-	s.wantNot(page, "Check for a typo")
-	if rows := strings.Count(page.Body.String(), `class="bucket"`); rows != 1 {
-		t.Errorf("the lookup has %d rows, want 1", rows)
+// withOwnLimit runs a test on 1 January, with a rule under which acme has brought its own limits.
+func withOwnLimit(t *testing.T, usual, own string, test func(s *server, own *bucket.Rule)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules = []*bucket.Rule{bucket.MustRule("api", usual), bucket.MustRule("search", "9/hour")}
+		ownlimit.Report(t.Context(), s.node, bucket.MustRule("api", own))
+		test(s, bucket.MustRule("api", own))
+	})
+}
+
+// A limit that the operator leaves blank stays unknown.
+func TestOwnLimitWithTwoParts(t *testing.T) {
+	const rate = "count:10 per 1 hour fixed"
+	withOwnLimit(t, "10/hour fixed; quota = 1000/month calendar", "5000/hour fixed; quota = 9000/month calendar", func(s *server, own *bucket.Rule) {
+		s.use(own, "acme", 2000)
+		s.use(s.rules[1], "acme", 1)
+		page := s.lookUp("acme")
+		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "")),
+			"api warn: Only a check of the limit that you entered. 2,000 used. Denied if the customer has the usual 1,000 per calendar month (quota).")
+		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "9000")), "api good", "search good: Allowed")
+		s.wantEffects(s.ask("POST", "/limit", rowForm(page, "limit", quotaField, "20000", "until", "1h")),
+			"api: 20,000 per calendar month (quota) replaces the customer's limit, whether that is lower or higher.")
+	})
+}
+
+func TestTokensBackUnderAnOwnLimit(t *testing.T) {
+	for usual, want := range map[string]string{
+		"1000": "still denied under api if the customer has the usual 1,000 per calendar month.",
+		"5000": "still denied if the rest fills a lower limit of the customer's own.",
+	} {
+		withOwnLimit(t, usual+"/month calendar", "2000/month calendar", func(s *server, own *bucket.Rule) {
+			setup.Must(s, s.node.ImportQuota(s.Context(), own, "acme", 2600, time.Now()))
+			page := s.confirm("/give", rowForm(s.lookUp("acme"), "give", "tokens", "300"))
+			s.wantResult(page, "warn", want)
+			s.want(page, "from 2,600 used to 2,300.")
+			s.wantResult(s.confirm("/give", rowForm(page, "give", "tokens", "2300")), "good", "tokens back")
+		})
 	}
 }
 
-// No middleware reports the limits that a program passes to the node.
+// The new limit is below the rule's, but above the customer's own.
+func TestRaiseOfALowerOwnLimitInVain(t *testing.T) {
+	withOwnLimit(t, "quota = 1000/month calendar", "quota = 500/month calendar", func(s *server, own *bucket.Rule) {
+		setup.Must(s, s.node.ImportQuota(s.Context(), own, "acme", 700, time.Now()))
+		page := s.confirm("/limit", rowForm(s.lookUp("acme"), "limit", quotaField, "600", "until", "1h"))
+		s.wantResult(page, "warn", "But the key is denied under api: the limit of 600")
+		s.wantCards(page, "api bad: Denied")
+	})
+}
+
+// The rule's burst would lock the customer out.
+func TestChangeOfAnOwnLimitAsksForTheBurst(t *testing.T) {
+	const limit = "100 per 1 hour burst 10"
+	withOwnLimit(t, limit, "100/hour burst 200", func(s *server, own *bucket.Rule) {
+		s.use(own, "acme", 150)
+		page := s.lookUp("acme")
+		for _, numbers := range [][2]string{{"500", ""}, {"", "300"}} {
+			s.wantResult(s.browse("/limit", rowForm(page, "limit", "count:"+limit, numbers[0], "burst:"+limit, numbers[1], "until", "1h")), "bad", "enter both the count and the burst")
+		}
+		s.wantResult(s.confirm("/limit", rowForm(page, "limit", "count:"+limit, "500", "burst:"+limit, "300", "until", "1h")), "good", "500 per hour burst 300")
+		s.use(own, "acme", 150)
+	})
+	withOwnLimit(t, "100/hour", "100/hour burst 200", func(s *server, _ *bucket.Rule) {
+		s.want(s.lookUp("acme"), `name="burst:100 per 1 hour"`)
+		s.wantNot(s.lookUp("acme"), `name="burst:9 per 1 hour"`)
+	})
+}
+
+// Such a customer has no bucket, so only the operator can tell.
+func TestOwnLimitOfZero(t *testing.T) {
+	s, serve := withTenants(t)
+	serve("barred", 2)
+	page := s.browse("/peek", form("key", "barred"))
+	s.want(page, "A customer whose own limit is 0")
+	s.wantCards(s.browse("/peek", rowForm(page, "peek", "count:10 per 1 hour fixed", "0")), "tenant bad")
+}
+
+// No middleware reports the limits that a program passes to the node, so the page goes by the listed rule.
 func TestOwnLimitOfADirectCall(t *testing.T) {
 	s := newServer(t)
 	s.use(bucket.MustRule("login", "50/hour; 100/day"), "big", 20)
-	w := s.ask("POST", "/peek", form("rule", "login", "key", "big"))
-	s.want(w, "20 of the 50 per hour and 20 of the 100 per day")
-	s.wantNot(w, "Decision")
+	s.wantCards(s.lookUp("big"), "login bad: Denied: the limit of 2 per hour")
 }
 
 // An override gives one plan a verdict, but the customer has the other plan.
@@ -211,25 +270,24 @@ func TestDenialUnderOnePlanIsNoVerdict(t *testing.T) {
 	serve("big", 20)
 	s.ask("POST", "/limit", form("rule", "tenant@trial", "all", "keys", "limit", "8/hour fixed", "until", "1h"))
 	page := s.browse("/peek", form("key", "big"))
-	s.want(page, "This applies only if the customer has this plan. Denied: ")
+	s.want(page, "<b>If on tenant@trial</b>: Denied: ")
 	s.wantNot(page, "verdict bad")
 	if !serve("big", 1) {
 		t.Error("big is denied")
 	}
 }
 
-func TestOverrideSaysWhomItLowers(t *testing.T) {
+func TestOverrideSaysThatItReplacesOwnLimits(t *testing.T) {
 	s, serve := withTenants(t)
 	serve("small", 1)
 	forAll := form("rule", "tenant", "all", "keys", "limit", "12/hour fixed", "until", "1h")
 	for _, w := range []*httptest.ResponseRecorder{s.browse("/limit", forAll), s.ask("POST", "/limit", forAll)} {
 		s.want(w, "lowers everybody who has more than 12 per hour fixed.")
-		s.want(w, "it lowers big (from 50 per hour fixed).")
 	}
 	if serve("big", 1) {
 		t.Error("big is still allowed")
 	}
-	s.want(s.browse("/limit", form("rule", "tenant", "key", "small", "limit", "1/hour fixed", "until", "1h")), "lowers it if that is more than 1 per hour")
+	s.want(s.browse("/limit", form("rule", "tenant", "key", "small", "limit", "1/hour fixed", "until", "1h")), "from 12 per hour fixed to 1 per hour")
 	s.wantNot(s.browse("/mode", form("rule", "tenant", "all", "keys", "mode", "off", "until", "1h")), "lowers")
 }
 
@@ -248,9 +306,8 @@ func TestTopKeyIsJudgedByTheCurrentRule(t *testing.T) {
 		serve("globex", 1)
 		s.want(s.send("GET", "/", nil), "8 of 3 per calendar month")
 		w := s.browse("/peek", form("rule", "api", "exact", "acme"))
-		s.want(w, "The rule&#39;s usual limit is 3 per calendar month.")
-		s.want(w, "Under that limit the key is denied.")
-		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "5")), "warn", "may still be denied")
+		s.wantCards(w, "api bad: Denied: the limit of 3 per calendar month")
+		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "5")), "warn", "is still denied")
 		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "1")), "good", "1 token back")
 		w = s.confirm("/limit", form("rule", "api", "exact", "acme", "limit", "200/month calendar", "until", "1h"))
 		s.want(w, "<li>api: from 3 per calendar month to 200 per calendar month.")
@@ -258,7 +315,6 @@ func TestTopKeyIsJudgedByTheCurrentRule(t *testing.T) {
 	})
 }
 
-// The cluster forgets after two days that a rule has customers with their own limits.
 func TestOwnLimitsAfterAWeekend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t)
@@ -274,15 +330,13 @@ func TestOwnLimitsAfterAWeekend(t *testing.T) {
 			s.use(own, key, tt.used)
 		}
 		time.Sleep(3 * bucket.Day)
-		for key, fact := range map[string]string{"big": "20,000 of the 50,000", "small": "100 of the 100"} {
+		for key, fact := range map[string]string{"big": "api warn: 20,000 used. Denied", "small": "api plain: 100 used. Allowed"} {
 			page := s.browse("/peek", form("key", key))
-			s.want(page, "The key has used "+fact+" per calendar month under which it was last counted.")
-			s.want(page, `name="own"`)
-			s.wantNot(page, "Denied")
+			s.wantCards(page, fact+" if the customer has the usual 1,000 per calendar month.")
 			s.wantNot(page, " left")
 		}
 		s.want(s.send("GET", "/", nil), "100 of 100 per calendar month") // among the top keys
-		s.want(s.browse("/limit", form("rule", "api", "key", "big", "limit", "2000/month calendar", "until", "1h")), "it lowers big (from 50,000 per calendar month)")
+		s.want(s.browse("/limit", form("rule", "api", "key", "big", "limit", "2000/month calendar", "until", "1h")), "the key has used 20,000, so it will be denied")
 	})
 }
 
@@ -294,13 +348,8 @@ func TestOwnLimitAfterAnOverride(t *testing.T) {
 	s.want(s.browse("/peek", form("key", "big")), "55 used, 5 left")
 	s.endAll("tenant")
 	page := s.browse("/peek", form("key", "big"))
-	s.want(page, `warn">The key has used 55 of the 60 per hour fixed under which it was last counted.`)
-	s.want(page, "It was last counted under an override that has ended.")
-	s.want(page, "Last counted under")
+	s.wantCards(page, "tenant warn: 55 used. Denied if the customer has the usual 10 per hour fixed.")
 	s.wantNot(page, " left")
-
-	s.use(bucket.MustRule("tenant", "60/hour fixed"), "ann", 1)
-	s.wantNot(s.browse("/peek", form("key", "ann")), "override that has ended")
 }
 
 // A block decides, but what is left still depends on the customer's limit.

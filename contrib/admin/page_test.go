@@ -13,7 +13,7 @@ import (
 func TestInputSurvives(t *testing.T) {
 	const quota = "count:quota = 1000 per 1 month calendar"
 	key := func(pairs ...string) url.Values {
-		return form(append(pairs, "rule", "api@free", "exact", "acme", "field:key", "acme")...)
+		return form(append(pairs, "rule", "api@free", "exact", "acme", "field:key", "acme", "field:plan", "free")...)
 	}
 	for _, tt := range []struct {
 		path string
@@ -65,6 +65,7 @@ func TestCancelKeepsThePlace(t *testing.T) {
 		_, lookup, _ := strings.Cut(s.send("GET", "/?rules=gold", nil).Body.String(), `<form id="lookup"`)
 		f := hiddenFields(lookup)
 		f.Set("field:key", "acme")
+		f.Set("field:plan", "free")
 		_, killSwitch, _ := strings.Cut(s.browse("/peek", f).Body.String(), `<section id="all"`)
 		f = hiddenFields(killSwitch)
 		f.Set("mode", "off")

@@ -6,6 +6,8 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/find"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/wording"
 	"github.com/shoal-dev/shoal/internal/exception"
 )
 
@@ -35,7 +37,7 @@ func (a *admin) describeRules(programs []*bucket.Rule) []rule {
 		result := rule{
 			Name: r.FullName(), Limits: r.Limits(), Slack: r.Slack(), Mode: r.Mode(), Policy: r.FailurePolicy(),
 			Text: strings.TrimSuffix(r.Text(), "; mode "+r.Mode().String()), Program: program.Text(),
-			Exceptions: exception.Count(program), Overridden: describeDiff(program, r),
+			Exceptions: exception.Count(program), Overridden: wording.Diff(program, r),
 		}
 		if c, hasCounters := counts[r.FullName()]; hasCounters || !areCountersShared {
 			result.Allowed, result.Denied = &c.allowed, &c.denied
@@ -68,52 +70,29 @@ func sortByName(rules []*bucket.Rule) []*bucket.Rule {
 	return rules
 }
 
-// allRules returns the known rules, without duplicates.
-func (a *admin) allRules() []*bucket.Rule {
-	routes := slices.CompactFunc(a.rulesWithKeySources(), func(a, b route) bool { return a.Rule == b.Rule })
-	rules, seen := make([]*bucket.Rule, 0, len(routes)), make(map[string]bool, len(routes))
-	for _, e := range routes {
-		if id := e.Rule.String(); !seen[id] {
-			seen[id] = true
-			rules = append(rules, e.Rule)
+// override is a cluster.OverrideInfo as shown on the page and in JSON.
+type override struct {
+	cluster.OverrideInfo
+	// Warning says where and why an override in force has no effect at this replica.
+	Warning string `json:",omitempty"`
+}
+
+// overrides returns the overrides that are in force or ended in the last week, newest first.
+func (a *admin) overrides(known []*bucket.Rule) []override {
+	all, byName := []override{}, find.GroupByName(known)
+	// Many keys may have the same override under a rule with many plans, so each kind is checked once.
+	warnings := map[cluster.OverrideInfo]string{}
+	for _, o := range slices.Backward(a.node.Overrides()) {
+		kind := cluster.OverrideInfo{Rule: o.Rule, Change: o.Change, Block: o.Block, Ended: o.Ended}
+		warning, isChecked := warnings[kind]
+		if !isChecked {
+			warning = wording.OverrideWarning(o, byName[o.Rule])
+			warnings[kind] = warning
 		}
-	}
-	return rules
-}
-
-// rulesNamed returns the known rules with the given name, including their plans, or all known rules
-// if name is "".
-func (a *admin) rulesNamed(name string) []*bucket.Rule {
-	return slices.DeleteFunc(a.allRules(), func(r *bucket.Rule) bool { return !matchesName(r, name) })
-}
-
-// groupByName maps each name of a rule or a plan to the rules that it selects.
-func groupByName(rules []*bucket.Rule) map[string][]*bucket.Rule {
-	groups := map[string][]*bucket.Rule{}
-	for _, rule := range rules {
-		for _, name := range namesOf(rule) {
-			groups[name] = append(groups[name], rule)
+		if warning != "" && o.Digest != "" {
+			warning += " The customer may have another rule; look them up."
 		}
+		all = append(all, override{o, warning})
 	}
-	return groups
-}
-
-// namesOf returns the name of a rule, and then that of its plan, if it has one.
-func namesOf(rule *bucket.Rule) []string {
-	return slices.Compact([]string{rule.Name(), rule.FullName()})
-}
-
-// matchesName reports whether name selects rule. A rule's name also selects its plans, and ""
-// selects all rules.
-func matchesName(rule *bucket.Rule, name string) bool {
-	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, name)
-}
-
-// withoutPriority returns the normal-priority version of rule, which is the version that operators
-// see and change.
-func withoutPriority(rule *bucket.Rule) *bucket.Rule {
-	if rule.IsLowPriority() {
-		return rule.LowPriority(0)
-	}
-	return rule
+	return all
 }

@@ -133,7 +133,7 @@ func TestRulesBeyondThePage(t *testing.T) {
 		{visit{path: "/?rules=I0015"}, `<li data-rule="api00157"`},
 		{visit{path: "/mode", form: form("rule", "api00157", "all", "keys", "canceled", "yes")}, `<li data-rule="api00157"`},
 		{visit{path: "/peek", form: form("field:key", "acme")}, `data-rule="api00199" open`},
-		{visit{path: "/peek", form: form("field:key", "acme")}, "50 of 200 buckets"},
+		{visit{path: "/peek", form: form("field:key", "acme")}, "leaves out 150 more buckets"},
 		{visit{path: "/peek", form: form("field:key", "acme", "rule", "api00157")}, `class="bucket" data-rule="api00157"`},
 		{visit{path: "/block", form: form("field:key", "acme", "exact", "acme", "rule", "api00157", "canceled", "yes")}, `data-rule="api00157" open`},
 	} {

@@ -60,28 +60,28 @@ func TestSlotsUnderOwnLimits(t *testing.T) {
 		s := newServer(t)
 		own, acme := bucket.MustRule("slots", "5 concurrent"), form("rule", "slots", "key", "acme")
 		ownlimit.Report(t.Context(), s.node, own)
-		for range 3 {
+		for range 4 {
 			if _, d, err := s.node.AcquireLease(t.Context(), own, "acme", time.Hour); err != nil || !d.Allowed {
 				t.Fatal(d, err)
 			}
 		}
 		for _, path := range []string{"/peek", "/reset"} {
 			page := s.browse(path, acme)
-			s.want(page, "The key holds 3 slots. The next lease lapses in 1 h")
-			s.wantNot(page, "3 of 2")
+			s.want(page, "The key holds 4 slots. The next lease lapses in 1 h")
+			s.wantNot(page, "4 of 2")
 		}
 		page := s.browse("/peek", acme)
-		s.want(page, "The rule&#39;s usual limit is 2 concurrent.")
-		s.want(page, "Usually 2 concurrent, but the customer&#39;s own limit may differ<input")
+		s.want(page, "Denied if the customer has the usual 2 concurrent.")
+		s.want(page, "In place of the usual 2 concurrent<input")
 		lower := func(limit string) url.Values {
 			return form("rule", "slots", "key", "acme", "limit", limit, "until", "1h")
 		}
-		s.want(s.browse("/limit", lower("2 concurrent")), "slots: from the customer&#39;s own limit to 2 concurrent.")
+		s.want(s.browse("/limit", lower("2 concurrent")), "slots: 2 concurrent replaces the customer&#39;s limit")
 		page = s.confirm("/limit", lower("3 concurrent"))
-		s.want(page, "slots: from the customer&#39;s own limit to 3 concurrent.")
-		s.wantResult(page, "warn", "But the key is still denied under slots: all its slots are in use. Also, this replaces the customer's own limit")
+		s.want(page, "slots: 3 concurrent replaces the customer&#39;s limit")
+		s.wantResult(page, "warn", "But the key is still denied under slots: all its slots are in use.")
 		s.want(page, "Now 3 concurrent<input")
 		s.want(s.browse("/limit", lower("4 concurrent")), "from 3 concurrent to 4 concurrent.")
-		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 3 used to 0.", "A lease whose holder still runs counts again at its next renewal, and requests that run in a Go service keep their slots.")
+		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 4 used to 0.", "A lease whose holder still runs counts again at its next renewal, and requests that run in a Go service keep their slots.")
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -107,7 +106,7 @@ func TestTwiceTheQuotaUntilMonday(t *testing.T) {
 		s.use(s.rules[0], "acme", 1000)
 		s.use(s.rules[0], "initech", 1000)
 		const field = "count:quota = 1000 per 1 month calendar"
-		s.want(s.browse("/peek", form("key", "acme")), `name="`+field+`"`)
+		s.want(s.browse("/peek", form("key", "acme", "field:plan", "free")), `name="`+field+`"`)
 		s.want(s.browse("/limit", form("rule", "api@free", "key", "acme", field, "2000", "until", "1h")), "from 1,000 per calendar month (quota) to 2,000")
 		s.want(s.ask("POST", "/limit", form("rule", "api@free", "key", "acme", field, "2000", "count:5000/second", "", "until", "2000-01-03", "note", "Acme")),
 			"api@free: one key has 2,000 per calendar month (quota) until Mon 3 Jan 2000, 23:59 UTC. It took effect on 1 replica.")
@@ -135,7 +134,7 @@ func TestGiveTokensBack(t *testing.T) {
 		s.use(s.rules[0], "acme", 1000)
 		time.Sleep(time.Minute)
 		give := form("rule", "api@free", "key", "acme", "tokens", "300")
-		want := []string{"5,000 per second: from 0 used to 0.", "1,000 per calendar month (quota): from 1,000 used to 700."}
+		want := []string{"Per second: from 0 used to 0.", "Per calendar month (quota): from 1,000 used to 700."}
 		s.want(s.browse("/give", give), strings.Join(want, "</li><li>"))
 		s.wantEffects(s.ask("POST", "/give", give), want...)
 		s.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "off", "until", "1h"))
@@ -166,45 +165,21 @@ func TestLookUpShowsExceptions(t *testing.T) {
 	})
 }
 
-var bucketRow = regexp.MustCompile(`(?s)class="bucket" data-rule="(.*?)".*?class="verdict (\w+)">(.*?)[.:]`)
-
-// Denials come first, and then the plan under which the key was last counted.
+// Denials come first, then keys with usage, and last what depends on the plan.
 func TestOrderOfALookUp(t *testing.T) {
 	withPlans(t, func(s *server) {
-		free, gold, trial := s.rules[0], s.rules[1], s.rules[2]
-		search, moreSlots := bucket.MustRule("search", "1/day"), bucket.MustRule("api@large", "5 concurrent")
-		s.use(gold, "acme", 2000)
+		search, moreSlots := bucket.MustRule("search", "1/day"), bucket.MustRule("jobs@large", "5 concurrent")
+		s.rules = append(s.rules, bucket.MustRule("idle", "9/day"), bucket.MustRule("export", "9/day"), search, bucket.MustRule("jobs@basic", "2 concurrent"), moreSlots)
+		s.use(s.rules[1], "acme", 2000)
+		s.use(s.rules[4], "acme", 1)
 		s.use(search, "acme", 1)
-		s.use(free, "small", 1000)
-		s.use(bucket.MustRule("api@gold", "9000/second burst 20000; quota = 5000/month calendar"), "edited", 2000)
 		for range 3 {
-			_, _, _ = s.node.AcquireLease(s.Context(), moreSlots, "busy", time.Hour)
+			_, _, _ = s.node.AcquireLease(s.Context(), moreSlots, "acme", time.Hour)
 		}
-		time.Sleep(time.Second) // only the quotas keep their usage
-		const ifOnPlan = "This applies only if the customer has this plan"
-		rates, slots := []*bucket.Rule{free, gold, search, trial}, []*bucket.Rule{bucket.MustRule("api@basic", "2 concurrent"), moreSlots}
-		for key, tt := range map[string]struct {
-			rules []*bucket.Rule
-			want  []string
-		}{
-			"acme":   {rates, []string{"search bad Denied", "api@gold good Allowed for a cost of 1", "api@free warn " + ifOnPlan, "api@trial plain No usage"}},
-			"small":  {rates[:3], []string{"api@free warn " + ifOnPlan, "api@gold good " + ifOnPlan, "search plain No usage"}},
-			"edited": {[]*bucket.Rule{free, gold, trial}, []string{"api@free warn " + ifOnPlan, "api@gold plain The key has used 2,000 of the 5,000 per calendar month (quota) under which it was last counted", "api@trial plain No usage"}},
-			"busy":   {slots, []string{"api@large good Allowed", "api@basic warn " + ifOnPlan}},
-			"amce":   {rates[:2], []string{"api@free plain No usage", "api@gold plain No usage"}},
-		} {
-			s.rules = tt.rules
-			page := s.browse("/peek", form("key", key)).Body.String()
-			var rows []string
-			for _, row := range bucketRow.FindAllStringSubmatch(page, -1) {
-				rows = append(rows, strings.Join(row[1:], " "))
-			}
-			if isUnknown := strings.Contains(page, "Nothing is known"); !slices.Equal(rows, tt.want) || isUnknown != (key == "amce") {
-				s.Errorf("the lookup of %s = %q, and says that nothing is known: %t; want %q", key, rows, isUnknown, tt.want)
-			}
-		}
-		s.rules = rates
-		s.wantNot(s.browse("/peek", form("key", "acme")), "own limit")
+		page := s.browse("/peek", form("key", "acme"))
+		s.wantCards(page, "search bad: Denied", "export good: Allowed", "idle plain: No usage", "api warn: It depends", "jobs warn: It depends")
+		s.wantNot(page, "own limit")
+		s.wantResult(s.confirm("/reset", formIn(page, `data-rule="jobs"`, "reset")), "good", "leases have ended")
 	})
 }
 
@@ -237,8 +212,9 @@ func TestTopKeyUnderAnUnknownRule(t *testing.T) {
 		tenant := bucket.MustRule("tenant", "100/second; 10/day calendar")
 		s.use(tenant, "acme", 8)
 		s.want(s.ask("GET", "/", nil), `<span class="tag warn">80 %</span><span class="note">8 of 10 per calendar day`)
+		s.want(s.browse("/peek", form("rule", "tenant", "exact", "acme")), "8 and 8 used. Allowed if the customer still has 100 per second and 10 per calendar day.")
 		s.wantEffects(s.ask("POST", "/limit", form("rule", "tenant", "exact", "acme", "limit", "20/day calendar", "until", "1h")),
-			"tenant, as far as the page knows: from 10 per calendar day to 20 per calendar day; 100 per second stays.")
+			"tenant: 20 per calendar day replaces the customer's limit, whether that is lower or higher.")
 		s.want(s.ask("GET", "/", nil), `<span class="tag good">40 %</span>`)
 	})
 }
@@ -340,14 +316,13 @@ func TestQuestionNamesWhatWouldEnd(t *testing.T) {
 }
 
 // Plans have different limits, so the first plan can't stand for the others.
-func TestResetAndGiveNeedThePlan(t *testing.T) {
+func TestGiveNeedsThePlan(t *testing.T) {
 	withPlans(t, func(s *server) {
 		s.use(s.rules[0], "tom", 5)
 		s.use(s.rules[2], "tom", 5)
-		for _, path := range []string{"/give", "/reset"} {
-			s.want(s.ask("POST", path, form("rule", "api", "key", "tom", "tokens", "1")), "one of api@free, api@gold, api@trial")
-		}
-		s.want(s.ask("POST", "/reset", form("rule", "api@trial", "key", "tom")), "5 per hour: from 5 used to 0.")
+		s.want(s.ask("POST", "/give", form("rule", "api", "key", "tom", "tokens", "1")), "one of api@free, api@gold, api@trial")
+		s.want(s.ask("POST", "/give", form("rule", "api", "key", "tom", "tokens", "1", "field:plan", "free")), "from 5 used to 4.")
+		s.want(s.ask("POST", "/reset", form("rule", "api@trial", "key", "tom")), "Per hour: from 5 used to 0.")
 	})
 }
 
@@ -410,7 +385,7 @@ func TestOverrideForAnUnusedKeySaysSo(t *testing.T) {
 			return form("rule", "login", "key", key, "limit", "1/hour", "mode", "shadow", "until", "1h")
 		}
 		s.want(s.browse(path, change("203.0.113.0/24")), "write an exception")
-		s.want(s.ask("POST", path, change("203.0.113.0/24")), "But this key has no usage")
+		s.want(s.ask("POST", path, change("203.0.113.0/24")), "this key has no usage")
 		s.wantNot(s.ask("POST", path, change("203.0.113.7")), "no usage")
 	}
 }

@@ -1,22 +1,22 @@
-package admin
+package find
 
 import (
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/format"
 	"github.com/shoal-dev/shoal/internal/catalog"
 	"github.com/shoal-dev/shoal/internal/middleware/keyfunc"
 )
 
-// This file pairs the known rules with their key functions, whose inputs make the lookup form.
-
 // rulesWithKeySources returns each known rule once for every key function that it may be used with.
-func (a *admin) rulesWithKeySources() (all []route) {
+func (f *Finder) rulesWithKeySources() (all []route) {
 	plainKey := keyfunc.VerbatimKey[any]("key", keyfunc.ErrNoKey, nil) // for keys that the service passes directly to the node
 	fallbackSources := []catalog.Source{plainKey.Source}               // for rules that are only in Options.Rules
-	for _, e := range a.routes() {
+	for _, e := range f.routes() {
 		if e.Rule == nil {
 			fallbackSources = append(fallbackSources, e.Source)
 		} else {
@@ -31,7 +31,7 @@ func (a *admin) rulesWithKeySources() (all []route) {
 			sourcesByName[e.Rule.Name()] = append(known, e.Source)
 		}
 	}
-	others := a.options.Rules()
+	others := f.Listed()
 	all = slices.Grow(all, len(others)*len(fallbackSources))
 	for _, rule := range others {
 		if isRouted[rule.FullName()] {
@@ -46,7 +46,7 @@ func (a *admin) rulesWithKeySources() (all []route) {
 		}
 	}
 	for i, e := range all {
-		all[i].Rule = withoutPriority(e.Rule)
+		all[i].Rule = WithoutPriority(e.Rule)
 	}
 	return all
 }
@@ -54,37 +54,62 @@ func (a *admin) rulesWithKeySources() (all []route) {
 // A route is a rule and its key source, as registered by a middleware.
 type route = catalog.Entry[*bucket.Rule]
 
-func (a *admin) routes() []route { return catalog.List(a.node) }
+func (f *Finder) routes() []route { return catalog.List(f.Node) }
 
-// A field is an input of the customer lookup form.
-type field struct {
+// NeedsHook reports whether the service picks rules per request with RuleBy, and nothing supplies them.
+func (f *Finder) NeedsHook() bool {
+	hasRuleBy := slices.ContainsFunc(f.routes(), func(e route) bool { return e.Rule == nil })
+	return hasRuleBy && f.Find == nil && len(f.Listed()) == 0
+}
+
+// A Field is an input of the customer lookup form.
+type Field struct {
 	Name  string
 	Rules []string // names of the rules whose keys depend on this field
 }
 
 // Hint returns a label that lists the rules that use the field. For a route it also says what to
 // enter, because the request's path would find no usage.
-func (f field) Hint() string {
-	hint := "for " + abbreviateList(f.Rules)
+func (f Field) Hint() string {
+	hint := "for " + format.List(f.Rules)
 	if f.Name == "route" { // the field of httpmw.Route and PerRoute
 		hint += "; enter the pattern as registered, such as GET /users/{id}, or /users/:id with gin"
 	}
 	return hint
 }
 
-// lookupFields returns the fields that the key functions read, sorted by name.
-func (a *admin) lookupFields() (all []field) {
+// Fields returns the fields that the key functions read, sorted by name.
+func (f *Finder) Fields() (all []Field) {
 	rules := map[string][]string{}
-	for _, e := range a.rulesWithKeySources() {
+	for _, e := range f.rulesWithKeySources() {
 		for _, name := range formFields(e.Source) {
 			rules[name] = append(rules[name], e.Rule.Name())
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(rules)) {
 		slices.Sort(rules[name])
-		all = append(all, field{name, slices.Compact(rules[name])})
+		all = append(all, Field{name, slices.Compact(rules[name])})
 	}
 	return all
+}
+
+// MissingFields returns the blank fields that a key function combines with those of a form. Without them,
+// a lookup misses its buckets.
+func (f *Finder) MissingFields(form url.Values) (missing []string) {
+	isEntered := func(name string) bool { return strings.TrimSpace(form.Get(FieldPrefix+name)) != "" }
+	for _, e := range f.routes() {
+		names := formFields(e.Source)
+		if !slices.ContainsFunc(names, isEntered) {
+			continue
+		}
+		for i, name := range names {
+			if !isEntered(name) && !slices.Contains(e.Source.Identifiers, e.Source.Fields[i]) {
+				missing = append(missing, name)
+			}
+		}
+	}
+	slices.Sort(missing)
+	return slices.Compact(missing)
 }
 
 // formFields returns the form field names for a key function's inputs. An input computed by custom

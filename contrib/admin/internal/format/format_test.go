@@ -1,4 +1,4 @@
-package admin
+package format
 
 import (
 	"testing"
@@ -15,8 +15,8 @@ func TestLimitText(t *testing.T) {
 		"5 per 100ms burst 9":                             "5 per 100ms burst 9",
 		"2 concurrent":                                    "2 concurrent",
 	} {
-		if got := formatLimit(bucket.MustRule("api", text).Limits()[0]); got != want {
-			t.Errorf("formatLimit(%q) = %q, want %q", text, got, want)
+		if got := Limit(bucket.MustRule("api", text).Limits()[0]); got != want {
+			t.Errorf("Limit(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -1,0 +1,77 @@
+package find
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/shoal-dev/shoal/bucket"
+)
+
+// Rules returns the known rules, without duplicates.
+func (f *Finder) Rules() []*bucket.Rule {
+	routes := slices.CompactFunc(f.rulesWithKeySources(), func(a, b route) bool { return a.Rule == b.Rule })
+	rules, seen := make([]*bucket.Rule, 0, len(routes)), make(map[string]bool, len(routes))
+	for _, e := range routes {
+		if id := e.Rule.String(); !seen[id] {
+			seen[id] = true
+			rules = append(rules, e.Rule)
+		}
+	}
+	return rules
+}
+
+// RulesNamed returns the known rules with the given name, including their plans, or all known rules
+// if name is "".
+func (f *Finder) RulesNamed(name string) []*bucket.Rule {
+	return slices.DeleteFunc(f.Rules(), func(r *bucket.Rule) bool { return !MatchesName(r, name) })
+}
+
+// GroupByName maps each name of a rule or a plan to the rules that it selects.
+func GroupByName(rules []*bucket.Rule) map[string][]*bucket.Rule {
+	groups := map[string][]*bucket.Rule{}
+	for _, rule := range rules {
+		for _, name := range NamesOf(rule) {
+			groups[name] = append(groups[name], rule)
+		}
+	}
+	return groups
+}
+
+// NamesOf returns the name of a rule, and then that of its plan, if it has one.
+func NamesOf(rule *bucket.Rule) []string {
+	return slices.Compact([]string{rule.Name(), rule.FullName()})
+}
+
+// MatchesName reports whether name selects rule. A rule's name also selects its plans, and ""
+// selects all rules.
+func MatchesName(rule *bucket.Rule, name string) bool {
+	return slices.Contains([]string{"", rule.Name(), rule.FullName()}, name)
+}
+
+// WithoutPriority returns the normal-priority version of rule, which is the version that operators
+// see and change.
+func WithoutPriority(rule *bucket.Rule) *bucket.Rule {
+	if rule.IsLowPriority() {
+		return rule.LowPriority(0)
+	}
+	return rule
+}
+
+// NoPlan is the value of PlanField for the customers who have a rule itself, and none of its plans.
+const NoPlan = "@"
+
+// PlanOf returns the value of PlanField that selects a rule.
+func PlanOf(rule *bucket.Rule) string { return cmp.Or(rule.Plan(), NoPlan) }
+
+// Plans returns the sorted plans among which an operator must choose: those of the rules that have several.
+func Plans(rules []*bucket.Rule) []string {
+	first, plans := map[string]string{}, map[string]bool{}
+	for _, rule := range rules {
+		name, plan := rule.Name(), PlanOf(rule)
+		if first[name] = cmp.Or(first[name], plan); first[name] != plan {
+			plans[first[name]], plans[plan] = true, true
+		}
+	}
+	return slices.Sorted(maps.Keys(plans))
+}

@@ -1,0 +1,174 @@
+// Package find says which buckets a form of the admin page means: under which rules and plans, and with
+// which keys. It judges none of them.
+package find
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/contrib/admin/internal/format"
+)
+
+// A Finder finds buckets. It is safe for concurrent use.
+type Finder struct {
+	Node   *cluster.Node
+	Listed func() []*bucket.Rule                                        // see admin.Options.Rules
+	Find   func(ctx context.Context, customer string) ([]Bucket, error) // see admin.Options.Find; may be nil
+}
+
+// Bucket identifies the buckets of one key under a rule.
+type Bucket struct {
+	Rule *bucket.Rule
+	Key  string
+}
+
+// A Target is a bucket that a form selects.
+type Target struct {
+	Bucket
+	IsSharedByAll bool // the key doesn't depend on the customer
+	Origin        Origin
+	Entered       bucket.Change // the customer's own limits, as far as the operator has entered them
+}
+
+// An Origin says how the page knows the rule of a target.
+type Origin int
+
+// The values of Origin.
+const (
+	Listed   Origin = iota // from a middleware or Finder.Listed
+	Supplied               // from Finder.Find, for this customer
+	LastSeen               // from the key's last request, because only the top keys name the rule
+)
+
+// A Group identifies the buckets of one key under all plans of a rule.
+type Group struct{ name, key string }
+
+// Group returns the group of b.
+func (b Bucket) Group() Group { return Group{b.Rule.Name(), b.Key} }
+
+// OwnRule returns the target's rule with the limits that the operator has entered.
+func (t Target) OwnRule() *bucket.Rule {
+	if len(t.Entered.Limits) == 0 {
+		return t.Rule
+	}
+	own, _ := t.Rule.Apply(t.Entered) // Enter has checked it
+	return own
+}
+
+// NotFoundError is an error that results in HTTP status 404.
+type NotFoundError string
+
+func (e NotFoundError) Error() string { return string(e) }
+
+// ConflictError is an error that results in HTTP status 409: the operator has acted on a state that
+// has changed since.
+type ConflictError string
+
+func (e ConflictError) Error() string { return string(e) }
+
+// Targets returns the buckets of the form's customer. If there are none, the error tells the operator
+// what to enter.
+func (f *Finder) Targets(ctx context.Context, form url.Values) ([]Target, error) {
+	targets, err := f.targets(ctx, form)
+	if err != nil || len(targets) > 0 {
+		return onPlan(targets, form.Get(PlanField)), err
+	}
+	if form.Get("text") != "" {
+		byName := maps.Clone(form)
+		byName.Del("text")
+		if current, _ := f.targets(ctx, byName); len(current) > 0 {
+			rule := current[0].Rule
+			return nil, ConflictError(fmt.Sprintf("the rule %s has changed, and is now %s; nothing was done, so check the customer again", rule.FullName(), rule.Text()))
+		}
+	}
+	return nil, f.missingInputError(form)
+}
+
+// onPlan leaves out the other plans of each rule that has the given one. A rule without it keeps them all.
+func onPlan(targets []Target, plan string) []Target {
+	hasPlan := map[Group]bool{}
+	for _, t := range targets {
+		hasPlan[t.Group()] = hasPlan[t.Group()] || PlanOf(t.Rule) == plan
+	}
+	return slices.DeleteFunc(targets, func(t Target) bool { return hasPlan[t.Group()] && PlanOf(t.Rule) != plan })
+}
+
+// OneKey returns the bucket that an action changes, and then that key under the other plans that the
+// form selects.
+func (f *Finder) OneKey(ctx context.Context, form url.Values) ([]Target, error) {
+	if form.Get("rule") == "" {
+		return nil, errors.New("rule: missing; set it to the name of a rule")
+	}
+	targets, err := f.Targets(ctx, form)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(targets, func(t Target) bool { return t.Key != targets[0].Key }) {
+		return nil, errors.New("the rule has several key functions, which derive different keys from this input; look up the customer, and set exact to one of the keys")
+	}
+	// A rule's name also selects its plans, but the rule itself goes first.
+	i := max(0, slices.IndexFunc(targets, func(t Target) bool { return t.Rule.FullName() == form.Get("rule") }))
+	targets[0], targets[i] = targets[i], targets[0]
+	if t := targets[0]; t.IsSharedByAll && !hasExactKey(form) {
+		return nil, fmt.Errorf("all clients share this bucket of %s; to change it anyway, set exact to %q", t.Rule.Name(), t.Key)
+	}
+	return targets, Enter(targets, form)
+}
+
+// Enter gives the limits in the form's OwnField to the targets that the form selects and that they fit.
+// It fails if there is none.
+func Enter(targets []Target, form url.Values) error {
+	if form.Get(OwnField) == "" {
+		return nil
+	}
+	change, err := bucket.ParseChange(form.Get(OwnField))
+	isValid, fits, example := err == nil && !change.HasMode, false, targets[0].Rule
+	for i, t := range targets {
+		if !formSelects(form, t.Rule) || hasExactKey(form) && t.Key != form.Get(ExactField) {
+			continue
+		}
+		example = t.Rule
+		if _, err := t.Rule.Apply(change); isValid && err == nil {
+			targets[i].Entered, fits = change, true
+		}
+	}
+	if !fits {
+		return fmt.Errorf("limit: write the limit as “%s”, with the customer's numbers; other periods or algorithms need Options.Find in a Go service", bucket.Change{Limits: example.Limits()})
+	}
+	return nil
+}
+
+// missingInputError says what a form needs to select a bucket.
+func (f *Finder) missingInputError(form url.Values) error {
+	name := form.Get("rule")
+	if name != "" && len(f.RulesNamed(name)) == 0 && CustomerName(form) == "" {
+		return NotFoundError(fmt.Sprintf("no rule has the name %q", name))
+	}
+	if name == "" && !hasInput(form) {
+		var fields []string
+		if f.Find != nil {
+			fields = append(fields, customerField)
+		}
+		for _, field := range f.Fields() {
+			fields = append(fields, field.Name)
+		}
+		return NotFoundError("enter the customer in one of the fields: " + cmp.Or(format.List(fields), ExactField))
+	}
+	var needs []string
+	for _, e := range f.rulesWithKeySources() {
+		if formSelects(form, e.Rule) && len(e.Source.Fields) > 0 {
+			needs = append(needs, e.Rule.Name()+" needs "+strings.Join(formFields(e.Source), ", "))
+		}
+	}
+	needs = slices.Compact(needs)
+	first := strings.Join(needs[:min(len(needs), format.MaxNames)], "; ")
+	return NotFoundError("no rule can derive a key from this input; " + cmp.Or(first, "check the customer"))
+}

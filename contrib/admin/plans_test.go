@@ -1,0 +1,245 @@
+package admin_test
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/contrib/admin"
+	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/internal/ownlimit"
+	"github.com/shoal-dev/shoal/internal/testutil/setup"
+)
+
+const quotaField = "count:quota = 1000 per 1 month calendar"
+
+// withQuotas runs a test on 1 January, with a quota in three plans and a plain rule, as in a sidecar.
+func withQuotas(t *testing.T, test func(s *server, free, gold *bucket.Rule)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t)
+		s.rules = append(plansOf("api"), bucket.MustRule("search", "1/day"))
+		test(s, s.rules[0], s.rules[1])
+	})
+}
+
+func plansOf(name string) []*bucket.Rule {
+	return []*bucket.Rule{
+		bucket.MustRule(name+"@free", "quota = 1000/month calendar"),
+		bucket.MustRule(name+"@gold", "quota = 100000/month calendar"),
+		bucket.MustRule(name+"@trial", "quota = 100/month calendar"),
+	}
+}
+
+func (s *server) lookUp(key string) *httptest.ResponseRecorder {
+	s.Helper()
+	return s.browse("/peek", form("field:key", key))
+}
+
+// choose presses a plan's button in the first form after marker.
+func (s *server) choose(page *httptest.ResponseRecorder, marker, plan string) *httptest.ResponseRecorder {
+	s.Helper()
+	s.want(page, `<button name="field:plan" value="`+plan+`">`)
+	return s.browse("/peek", formIn(page, marker, "peek", "field:plan", plan))
+}
+
+func TestImportInventsNoLimit(t *testing.T) {
+	withQuotas(t, func(s *server, free, _ *bucket.Rule) {
+		setup.Must(s, s.node.ImportQuota(s.Context(), free, "acme", 1300, time.Now()))
+		page := s.lookUp("acme")
+		s.want(page, "<b>Per calendar month (quota)</b><span>1,300 used; the period ends in 31 days</span>")
+		s.wantNot(page, "of the 1,300")
+
+		change := rowForm(s.choose(page, `id="by-plan"`, "free"), "limit", quotaField, "1200", "until", "1h")
+		question := s.browse("/limit", change)
+		s.want(question, "api@free: from 1,000 per calendar month (quota) to 1,200 per calendar month (quota).")
+		s.want(question, "Note that the key has used 1,300, so it will be denied under 1,200 per calendar month (quota).")
+		s.wantResult(s.confirm("/limit", change), "warn", "But the key is still denied under api@free")
+
+		for count, isDenied := range map[string]bool{"1300": true, "1301": false} {
+			change = rowForm(s.browse("/peek", form("field:key", "acme", "field:plan", "free")), "limit", "limit", count+"/month calendar", "until", "1h")
+			if got := strings.Contains(s.browse("/limit", change).Body.String(), "will be denied"); got != isDenied {
+				s.Errorf("the question about %s warns: %t, want %t", count, got, isDenied)
+			}
+		}
+	})
+}
+
+// The page can't tell a downgraded customer from one who still has gold.
+func TestDowngradeDependsOnThePlan(t *testing.T) {
+	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
+		s.use(gold, "acme", 50_000)
+		page := s.lookUp("acme")
+		s.wantCards(page, "search plain: No usage", "api warn: It depends on the plan.")
+		if c := cardsOf(page); len(c) != 2 || c[1].isOpen || !c[1].isByPlan || !strings.HasPrefix(c[1].plans["api@free"], "Denied") {
+			s.Errorf("the cards are %+v, want one closed card for all plans, in the last group", c)
+		}
+		s.want(page, "Under 1 rule, it depends on the plan.")
+		s.wantNot(page, "verdict good")
+		s.wantNot(page, "Nothing is known")
+		s.want(s.ask("POST", "/peek", form("key", "acme")), "This applies only if the customer has this plan. Allowed")
+
+		page = s.choose(page, `<form id="plan"`, "free")
+		s.wantCards(page, "api@free bad: Denied: the limit of 1,000 per calendar month (quota) is used up.")
+		s.wantCards(s.choose(page, `<form id="plan"`, "gold"), "api@gold good: Allowed", "search plain")
+	})
+}
+
+func TestPlansThatAgreeShareAVerdict(t *testing.T) {
+	withQuotas(t, func(s *server, free, gold *bucket.Rule) {
+		s.use(free, "light", 50)
+		s.use(gold, "heavy", 100_000)
+		s.use(gold, "banned", 1)
+		setup.Must(s, s.node.Block(s.Context(), gold, "banned", time.Hour))
+		for key, want := range map[string]string{
+			"light": "api good: Allowed on every plan.", "heavy": "api bad: Denied on every plan.",
+			"banned": "api bad: Denied: the key is blocked", "amce": "api plain: No usage: nothing",
+		} {
+			page := s.lookUp(key)
+			s.wantCards(page, want, "search plain")
+			s.wantNot(page, "depends on the plan")
+		}
+		s.want(s.lookUp("amce"), "Nothing is known")
+
+		ownlimit.Report(s.Context(), s.node, free)
+		for key, want := range map[string]string{"light": "api plain: Allowed", "heavy": "api warn: Denied", "amce": "api plain: No usage. Allowed"} {
+			s.wantCards(s.lookUp(key), want+" on every plan if the customer has its usual limits.")
+		}
+	})
+}
+
+// A gold customer exceeds the free plan under some of 30 rules, and one of 170 others denies them.
+func TestDenialComesBeforeThePlans(t *testing.T) {
+	for _, exceeded := range []int{12, 30} {
+		withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+			s.rules = nil
+			for i := range 30 {
+				plans := plansOf(fmt.Sprint("api", i))
+				if s.rules = append(s.rules, plans...); i < exceeded {
+					s.use(plans[1], "acme", 5000)
+				}
+			}
+			for i := range 170 {
+				s.rules = append(s.rules, bucket.MustRule(fmt.Sprint("plain", i), "1/day"))
+			}
+			s.use(s.rules[len(s.rules)-1], "acme", 1)
+			page := s.lookUp("acme")
+			s.wantCards(page, "plain169 bad: Denied")
+			cards := cardsOf(page)
+			for i, c := range cards {
+				if c.isOpen != (i == 0) || c.isByPlan != (i >= 50) || c.isByPlan && len(c.plans) != 3 {
+					s.Errorf("card %d is %+v", i, c)
+				}
+			}
+			s.want(page, fmt.Sprintf("<b>%d rules</b> that may deny on some plans", exceeded))
+			s.want(page, fmt.Sprintf("leaves out %d more buckets", 200-len(cards)))
+			page = s.choose(page, `id="by-plan"`, "gold")
+			s.wantCards(page, "plain169 bad: Denied", "api0@gold good: Allowed")
+			s.wantNot(page, `id="by-plan"`)
+		})
+	}
+}
+
+func TestPlanHidesNoRuleAndEndsWithTheCustomer(t *testing.T) {
+	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
+		s.use(gold, "acme", 5000)
+		s.use(s.rules[3], "acme", 1)
+		s.rules = append(s.rules, bucket.MustRule("export", "1/day"), bucket.MustRule("export@partner", "9/day"))
+		s.use(s.rules[4], "acme", 1)
+		page := s.choose(s.lookUp("acme"), `data-rule="api"`, "gold")
+		want := []string{"search bad: Denied", "api@gold good: Allowed", "export warn: It depends on the plan."}
+		s.wantCards(page, want...)
+		s.wantCards(s.choose(page, `<form id="plan"`, "@"), "search bad", "export bad", "api warn")
+
+		// It outlasts an action, and a form for all keys.
+		given := s.confirm("/give", formIn(page, `data-rule="api@gold"`, "give", "tokens", "1"))
+		s.wantCards(given, "api@gold good", "search bad")
+		s.wantCards(s.answer("/mode", formIn(given, `id="all"`, "mode", "mode", "off", "until", "1h"), "canceled"), want...)
+
+		_, lookup, _ := strings.Cut(given.Body.String(), `<form id="lookup"`)
+		if lookup, _, _ = strings.Cut(lookup, "</form>"); strings.Contains(lookup, "selected") || len(hiddenFields(lookup)) > 0 {
+			s.Errorf("the next lookup would keep the plan: %s", lookup)
+		}
+	})
+}
+
+func TestTopKeyNamesNoPlan(t *testing.T) {
+	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
+		s.use(gold, "acme", 5000)
+		page := s.browse("/peek", formIn(s.send("GET", "/", nil), `id="top"`, "peek", "exact", "acme"))
+		s.wantCards(page, "api warn: It depends on the plan.")
+		page = s.confirm("/give", rowForm(s.choose(page, `class="bucket"`, "gold"), "give", "tokens", "1"))
+		s.wantCards(s.choose(page, `<form id="plan"`, "free"), "api@free bad")
+	})
+}
+
+func TestActionsThatNeedNoPlan(t *testing.T) {
+	withQuotas(t, func(s *server, free, gold *bucket.Rule) {
+		s.rules[2] = bucket.MustRule("api@trial", "5/hour")
+		s.use(gold, "acme", 5000)
+		s.use(s.rules[2], "acme", 5)
+		page := s.confirm("/block", formIn(s.lookUp("acme"), `data-rule="api"`, "block", "until", "1h"))
+		s.wantCards(page, "api bad: Denied: the key is blocked")
+		page = s.confirm("/unblock", rowForm(page, "unblock"))
+		s.wantResult(page, "warn", "But the key is still denied if the customer has api@free: the limit of 1,000")
+		page = s.confirm("/reset", rowForm(page, "reset"))
+		s.wantResult(page, "good", "all its tokens")
+		s.want(page, "Per hour: from 5 used to 0.")
+		s.use(free, "acme", 1000)
+		s.use(s.rules[2], "acme", 5)
+	})
+}
+
+func TestQueueOfAnUnknownLimit(t *testing.T) {
+	withWaiters(t, "60/hour burst 1", 31, func(s *server) {
+		rules := []*bucket.Rule{bucket.MustRule("provider", "60/hour burst 1"), bucket.MustRule("provider@gold", "600/hour burst 1")}
+		s = serverOn(s.T, s.node, admin.Options{Rules: func() []*bucket.Rule { return rules }})
+		s.wantCards(s.lookUp("acme"), "provider warn: Waiting: 30 callers. For how long depends on the plan.")
+		ownlimit.Report(s.Context(), s.node, rules[0])
+		page := s.browse("/peek", form("field:key", "acme", "field:plan", "@"))
+		s.want(page, "Paced if the customer has the usual 60 per hour burst 1. Waiting for a turn: 30 callers. For how long depends on the customer")
+	})
+}
+
+// The rule was 5/hour, and the key has used some of that.
+func TestEditedRuleIsFirm(t *testing.T) {
+	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+		s.use(bucket.MustRule("api", "5/hour"), "acme", 5)
+		s.rules = []*bucket.Rule{bucket.MustRule("api", "3/hour")}
+		page := s.lookUp("acme")
+		s.wantCards(page, "api bad: Denied: the limit of 3 per hour")
+		page = s.confirm("/limit", rowForm(page, "limit", "count:3 per 1 hour", "4", "until", "1h"))
+		s.want(page, "api: from 3 per hour to 4 per hour.")
+		s.wantResult(page, "warn", "But the key is still denied under api: the limit of 4 per hour")
+
+		s.use(s.rules[0], "globex", 3)
+		s.rules = []*bucket.Rule{bucket.MustRule("api", "6/hour")}
+		s.wantCards(s.lookUp("globex"), "api good: Allowed for a cost of 1.")
+	})
+}
+
+// A login is locked by key and address, and the key alone has usage under another rule.
+func TestLookupNamesTheMissingField(t *testing.T) {
+	s := newServer(t)
+	_, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(s.rules...), NoToken: true})
+	setup.Must(t, err)
+	s.rules[1] = bucket.MustRule("search", "9/hour")
+	s.use(s.rules[1], "ann", 1)
+	s.use(s.rules[0], "ann|192.0.2.7", 2)
+	s.want(s.lookUp("ann"), "isn't checked until you also enter: address.")
+	s.wantNot(s.browse("/peek", form("field:key", "ann", "field:address", "192.0.2.8")), "also enter")
+	s.wantNot(s.browse("/peek", form("field:header Authorization", "Bearer x")), "also enter")
+	s.wantCards(s.browse("/peek", form("field:key", "ann", "field:address", "192.0.2.7")), "login bad")
+}
+
+func TestNoteOfSpaces(t *testing.T) {
+	s := newServer(t)
+	s.wantResult(s.browse("/block", form("rule", "login", "key", "eve", "until", "1h", "note", "  ")), "bad", "note: has only spaces")
+	s.want(s.ask("POST", "/mode", form("all", "rules", "mode", "off", "until", "1h", "note", " ")), "Kill switch")
+	if note := s.lastOverride().Note; note != "" {
+		t.Errorf("the note is %q, want none", note)
+	}
+}
