@@ -30,7 +30,7 @@ func coarse(u bucket.Usage) bucket.Usage {
 	u.BlockedFor = u.BlockedFor.Round(time.Minute)
 	for _, list := range [][]bucket.LimitUsage{u.Limits, u.Penalties} {
 		for i := range list {
-			list[i].Limit, list[i].CountedUnder, list[i].ResetAfter = bucket.Limit{}, bucket.Limit{}, list[i].ResetAfter.Round(time.Minute)
+			list[i].Limit, list[i].ResetAfter = bucket.Limit{}, list[i].ResetAfter.Round(time.Minute)
 		}
 	}
 	return u
@@ -75,40 +75,6 @@ func TestUsage(t *testing.T) {
 			Penalties:  []bucket.LimitUsage{{Used: 1, Remaining: 4, ResetAfter: bucket.Day}},
 			BlockedFor: 10 * time.Minute,
 		})
-	})
-}
-
-// Every replica reports the limit of a key's last charge, whichever numbers it is asked with.
-func TestUsageNamesTheLimitThatCounted(t *testing.T) {
-	sim.RunReplicas(t, 3, func(s *sim.Cluster) {
-		for i, tt := range []struct {
-			asked string
-			takes []string // the rules of requests for 20 tokens
-			want  string
-		}{
-			{"10/hour", nil, ""},
-			{"50/hour", []string{"50/hour"}, "50/hour"},
-			{"10/hour", []string{"50/hour"}, "50/hour"},
-			{"10/hour", []string{"50/hour", "5/hour burst 90"}, "5/hour burst 90"},
-			{"10/month calendar", []string{"50/month calendar", "5/month calendar"}, "50/month calendar"},
-			{"1/day; n = 10/minute fixed", []string{"n = 50/hour fixed"}, "n = 50/hour fixed"},
-			{"n = 10/hour fixed", []string{"n = 50/hour"}, ""},
-		} {
-			key := fmt.Sprint("key ", i)
-			for _, text := range tt.takes {
-				s.Replicas[0].MustTake(bucket.MustRule("api", text), key, 20)
-			}
-			var want bucket.Limit
-			if tt.want != "" {
-				want = bucket.MustRule("api", tt.want).Limits()[0]
-			}
-			for _, r := range s.Replicas {
-				limits := mustUsage(s, r, bucket.MustRule("api", tt.asked), key).Limits
-				if got := limits[len(limits)-1].CountedUnder; got != want {
-					t.Errorf("%s: Usage(%q) after %q has CountedUnder %v, want %v", r.Name(), tt.asked, tt.takes, got, want)
-				}
-			}
-		}
 	})
 }
 
