@@ -1,14 +1,6 @@
 package httpapi
 
-import (
-	"time"
-
-	"github.com/shoal-dev/shoal/bucket"
-)
-
-// The range of a block. It excludes 0, which is what a missing Retry-After becomes in JavaScript, and
-// which would end the pause that another caller has set.
-const minBlock, maxBlock = time.Millisecond, 366 * bucket.Day
+import "github.com/shoal-dev/shoal/internal/backchannel"
 
 // block denies a key for some time, and so pauses its waiters.
 func (a *api) block(c call) (reply, error) {
@@ -16,7 +8,7 @@ func (a *api) block(c call) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	d, err := c.fields.secondsField("seconds", minBlock, maxBlock)
+	d, err := c.fields.secondsField("seconds", backchannel.MinBlock, backchannel.MaxBlock)
 	if err != nil {
 		return reply{}, err
 	}
