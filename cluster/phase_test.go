@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/testutil/promise"
 	"github.com/shoal-dev/shoal/test/simnet"
 )
@@ -66,7 +67,8 @@ func checkPhase(t *testing.T, n *Node, p phase) {
 	if p >= ready { // earlier, the calls could outlast the phase
 		calls = append(calls, releasesAndRefunds(t, n)...)
 	}
-	calls = append(calls, allMethods(t, n)...)
+	calls = append(calls, allMethods(t, n, reflect.ValueOf(n))...)
+	calls = append(calls, allMethods(t, n, reflect.ValueOf(struct{ backchannel.Turns }{backchannel.TurnsOf(n)}))...)
 
 	var running sync.WaitGroup
 	var wantPanics int64
@@ -123,10 +125,9 @@ func releasesAndRefunds(t *testing.T, n *Node) (calls []func()) {
 	return calls
 }
 
-// allMethods returns calls of all exported methods but Close, with each kind of rule and some keys.
+// allMethods returns calls of all exported methods of node but Close, with each kind of rule and some keys.
 // Each call releases the slot that it gets.
-func allMethods(t *testing.T, n *Node) (calls []func()) {
-	node := reflect.ValueOf(n)
+func allMethods(t *testing.T, n *Node, node reflect.Value) (calls []func()) {
 	for i := range node.NumMethod() {
 		name, method := node.Type().Method(i).Name, node.Method(i)
 		if name == "Close" || name == "Format" { // Format only calls String

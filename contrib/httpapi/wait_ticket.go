@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
@@ -25,17 +25,17 @@ func (a *api) waitWithTicket(c call) (reply, error) {
 	if c.fields.has("receipt") {
 		return a.claimTurn(c, charge, within)
 	}
-	var turn cluster.Turn
+	var turn backchannel.Turn
 	d, isCrowded, err := a.askAsWaiter(charge.Rule, charge.Key, within, func(within time.Duration) (bucket.Decision, error) {
 		return a.waitAtMost(c, charge.Rule, charge.Key, within, func(ctx context.Context) (_ bucket.Decision, err error) {
-			turn, err = a.node.BookTurn(ctx, charge.Rule, charge.Key, charge.Tokens)
+			turn, err = backchannel.TurnsOf(a.node).BookTurn(ctx, charge.Rule, charge.Key, charge.Tokens)
 			return turn.Decision, err
 		})
 	})
 	if err != nil {
 		return reply{}, err
 	}
-	return a.replyForTicket(c, charge, cluster.Turn{Decision: d, IsBooked: turn.IsBooked}, isCrowded)
+	return a.replyForTicket(c, charge, backchannel.Turn{Decision: d, IsBooked: turn.IsBooked}, isCrowded)
 }
 
 // claimTurn sleeps only for a turn that is seconds away. So it needs no place among the waiters, and goes on during
@@ -46,11 +46,11 @@ func (a *api) claimTurn(c call, charge middleware.RemoteCharge, within time.Dura
 		return reply{}, err
 	}
 	c.serving = context.Background()
-	var turn cluster.Turn
+	var turn backchannel.Turn
 	d, err := a.waitAtMost(c, charge.Rule, charge.Key, within, func(ctx context.Context) (bucket.Decision, error) {
 		ticket, err := a.node.ParseReceipt(charge.Rule, charge.Key, text)
 		if err == nil {
-			turn, err = a.node.ClaimTurn(ctx, charge.Rule, charge.Key, ticket)
+			turn, err = backchannel.TurnsOf(a.node).ClaimTurn(ctx, charge.Rule, charge.Key, ticket)
 		}
 		return turn.Decision, err
 	})
@@ -60,11 +60,11 @@ func (a *api) claimTurn(c call, charge middleware.RemoteCharge, within time.Dura
 	if err != nil {
 		return reply{}, err
 	}
-	return a.replyForTicket(c, charge, cluster.Turn{Decision: d, IsBooked: turn.IsBooked}, false)
+	return a.replyForTicket(c, charge, backchannel.Turn{Decision: d, IsBooked: turn.IsBooked}, false)
 }
 
 // replyForTicket is replyForTurn for a caller that may have a ticket instead.
-func (a *api) replyForTicket(c call, charge middleware.RemoteCharge, turn cluster.Turn, isCrowded bool) (reply, error) {
+func (a *api) replyForTicket(c call, charge middleware.RemoteCharge, turn backchannel.Turn, isCrowded bool) (reply, error) {
 	if err := c.ctx.Err(); err != nil { // the caller has hung up, and would use neither a turn nor a place
 		_ = a.node.Refund(c.ctx, turn.Receipt)
 		return reply{}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/grpcmw"
+	"github.com/shoal-dev/shoal/internal/backchannel"
 	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/sim"
 )
@@ -100,12 +101,12 @@ func waitWithTickets(ctx context.Context, r *sim.Replica, rule *bucket.Rule, key
 func waitAnywhere(ctx context.Context, next func() (*sim.Replica, *bucket.Rule), key string) error {
 	for ticket := ""; ; {
 		r, rule := next()
-		var turn cluster.Turn
+		var turn backchannel.Turn
 		receipt, err := r.ParseReceipt(rule, key, ticket)
 		if err == nil {
-			turn, err = r.ClaimTurn(ctx, rule, key, receipt)
+			turn, err = backchannel.TurnsOf(r).ClaimTurn(ctx, rule, key, receipt)
 		} else {
-			turn, err = r.BookTurn(ctx, rule, key, 1)
+			turn, err = backchannel.TurnsOf(r).BookTurn(ctx, rule, key, 1)
 		}
 		switch {
 		case errors.Is(err, bucket.ErrClosed):
