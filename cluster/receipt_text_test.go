@@ -48,7 +48,7 @@ func TestReceiptAsText(t *testing.T) {
 	})
 }
 
-// The last bytes are those that commit 2394a3aa reads.
+// The last bytes are those that earlier builds read.
 func TestReceiptHeaderLayout(t *testing.T) {
 	for kind, end := range map[opaque.Kind]string{opaque.Charged: "\x00\x00", opaque.Turn: "\x00\x01", opaque.Free: "\x01\x00", opaque.Place: "\x01\x01"} {
 		h := receiptHeader{1, 2, 3, 4, newUint24(5), -6, 7, 8, kind == opaque.Turn, kind}
