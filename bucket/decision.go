@@ -36,9 +36,10 @@ type Decision struct {
 	// Path says who decided, for logs and traces.
 	Path Path
 	// Limit is the limit or penalty with the longest RetryAfter, if the request was denied.
-	// Otherwise Limit is the limit nearest to a denial.
+	// Otherwise it is the limit with the fewest tokens Remaining, and in a tie the one that is reset later.
 	Limit Limit
-	// Remaining is the number of whole tokens left in Limit.
+	// Remaining is the number of whole tokens that such a request can still take from Limit, at least
+	// 0. It excludes what LowPriority reserves for other requests.
 	Remaining int64
 	// RetryAfter is the time until the same request can pass, if no other request takes the
 	// tokens, and no override begins or ends. Unless Degraded, the time is exact: one nanosecond

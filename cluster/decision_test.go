@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -38,4 +40,20 @@ func TestCompleteFollowsTheMode(t *testing.T) {
 			t.Errorf("%s: completed decision:\ngot  %+v\nwant %+v", name, d, c.want)
 		}
 	}
+}
+
+func TestRemainingExcludesTheReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ctx, usual := start(t, Config{}), t.Context(), bucket.MustRule("api", "1000/hour; 100/day")
+		low := usual.LowPriority(20)
+		taken, _ := n.Take(ctx, low, "a", 1)
+		settled, _ := n.Settle(ctx, taken.Receipt, 10)
+		denied, _ := n.Take(ctx, low, "a", 71)
+		ofOthers, _ := n.Take(ctx, usual, "a", 80)
+		inReserve, _ := n.Peek(ctx, low, "a", 1)
+		got := []int64{taken.Remaining, settled.Remaining, denied.Remaining, ofOthers.Remaining, inReserve.Remaining}
+		if want := []int64{79, 70, 70, 10, 0}; !slices.Equal(got, want) {
+			t.Errorf("Remaining = %v, want %v", got, want)
+		}
+	})
 }

@@ -131,10 +131,10 @@ func ExampleNode_Take_lowPriority() {
 		}
 	}
 	d, _ := node.Take(ctx, pages, "alice", 1)
-	fmt.Println("pages:", d.Allowed)
+	fmt.Println("pages:", d.Allowed, "left:", d.Remaining)
 	// Output:
-	// exports wait, left: 2
-	// pages: true
+	// exports wait, left: 0
+	// pages: true left: 1
 }
 
 // An operator gives one customer a higher quota for three days, and ends that early.

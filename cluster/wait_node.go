@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// waitingNode implements waiting.Node.
+// waitingNode implements waiting.Node and backchannel.Turns.
 type waitingNode struct{ *Node }
 
 func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request) (answer waiting.Answer, err error) {
@@ -29,7 +29,7 @@ func (n waitingNode) Ask(ctx context.Context, c bucket.Charge, op store.Request)
 		n.meter.recordAnswer(&r, c.Key, a)
 	}
 	n.setDecision(&answer.Decision, &r, &a)
-	answer.HasPlace, answer.Reserved = a.Verdict.HasPlace, r.Rule.Parts[a.Verdict.Limit].Reserved
+	answer.HasPlace = a.Verdict.HasPlace
 	return answer, nil
 }
 

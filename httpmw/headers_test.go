@@ -37,7 +37,7 @@ func TestSetHeaders(t *testing.T) {
 		{"denied for nearly ever", bucket.Decision{Limit: named, RetryAfter: bucket.Never - 1}, `"per day";r=0;t=9223372037`, "9223372037"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := http.Header{"Ratelimit": {"old", "older"}, "Ratelimit-Policy": {"old"}, "X-Other": {"kept"}}
+			h := http.Header{"Ratelimit": {"limit=10", "remaining=5"}, "Ratelimit-Policy": {"10;w=60"}, "X-Other": {"kept"}}
 			want := http.Header{
 				"Ratelimit":        {c.limit},
 				"Ratelimit-Policy": {`"10 per 1 minute";q=10;w=60, "per day";q=100;w=86400`},

@@ -68,18 +68,18 @@ func (desc *descriptorState) status() *rls.RateLimitResponse_DescriptorStatus {
 		RequestsPerUnit: uint32(min(d.Limit.Count, math.MaxUint32)),
 		Unit:            unitCode(d.Limit.Per),
 	}
-	s.LimitRemaining = uint32(min(remaining(desc.Rule, d), math.MaxUint32))
+	s.LimitRemaining = uint32(min(remaining(d), math.MaxUint32))
 	s.DurationUntilReset = durationpb.New(time.Duration(secondsUntilReset(d)) * time.Second)
 	return s
 }
 
 // remaining returns the tokens to report. As in envoyproxy/ratelimit, a denial has none, even if a
 // smaller cost would pass. Otherwise Envoy's headers could show an allowing limit with fewer tokens.
-func remaining(rule *bucket.Rule, d *bucket.Decision) int64 {
+func remaining(d *bucket.Decision) int64 {
 	if !d.Allowed {
 		return 0
 	}
-	return ratelimitfields.Usable(rule, d)
+	return d.Remaining
 }
 
 // secondsUntilReset returns the seconds until the denied request can pass, or else until the bucket
@@ -178,8 +178,8 @@ func toValidUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 // RateLimitHeaders can be used as Options.Headers. It sets RateLimit-Limit, RateLimit-Remaining,
 // and RateLimit-Reset in seconds (draft-ietf-httpapi-ratelimit-headers-03), as envoyproxy/ratelimit
 // does if its custom headers are enabled.
-func RateLimitHeaders(h http.Header, rule *bucket.Rule, d bucket.Decision) {
+func RateLimitHeaders(h http.Header, _ *bucket.Rule, d bucket.Decision) {
 	h.Set("RateLimit-Limit", strconv.FormatInt(d.Limit.Count, 10))
-	h.Set("RateLimit-Remaining", strconv.FormatInt(remaining(rule, &d), 10))
+	h.Set("RateLimit-Remaining", strconv.FormatInt(remaining(&d), 10))
 	h.Set("RateLimit-Reset", strconv.FormatInt(secondsUntilReset(&d), 10))
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
-	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
 // A decision is the answer of most calls. openapi.yaml describes its fields. Times are in seconds.
@@ -42,22 +41,6 @@ func newDecision(d bucket.Decision) decision {
 		answer.RetryAfter = new(seconds(d.RetryAfter))
 	}
 	return answer
-}
-
-// decisionUnder is newDecision with the remaining tokens that the headers show.
-func (a *api) decisionUnder(rule *bucket.Rule, key string, d bucket.Decision) decision {
-	answer := newDecision(d)
-	if rule.IsLowPriority() {
-		answer.excludeReserve(a.node.InForce(rule, key), &d)
-	}
-	return answer
-}
-
-// excludeReserve reduces Remaining to what a request under the rule in force can take.
-func (d *decision) excludeReserve(inForce *bucket.Rule, decided *bucket.Decision) {
-	if d.Remaining != nil {
-		*d.Remaining = ratelimitfields.Usable(inForce, decided)
-	}
 }
 
 // appendTo appends the decision as JSON. With package json that would take longer than the decision.

@@ -92,7 +92,7 @@ func TestSpansOfOtherMethods(t *testing.T) {
 		}
 		got = append(got, fmt.Sprintf("%s: %s %s %s %q", s.Name(), words["shoal.rule"], words["shoal.outcome"], words["shoal.reason"], words["shoal.retry_after"]))
 	}
-	if want := `[all: none denied limit "" failed:    "" shadow: some would_deny limit "" slot: slots allowed none "0"]`; fmt.Sprint(got) != want {
+	if want := `[all: none denied limit "-1" failed:    "" shadow: some would_deny limit "-1" slot: slots allowed none "0"]`; fmt.Sprint(got) != want {
 		t.Errorf("spans = %v, want %s", got, want)
 	}
 }

@@ -10,12 +10,12 @@ import (
 )
 
 // A request can have many decisions, but a span, FromContext, the answer of the JSON API and Envoy's
-// headers have room for one. This file selects it, in the order of the RateLimit header.
+// headers have room for one. This file selects it.
 
 // Report is a decision about a request, with its rule and key.
 type Report struct {
-	Rule     *bucket.Rule // at low priority the rule in force, whose reserve an override may have changed
-	Key      string       // may be a credential
+	Rule     *bucket.Rule
+	Key      string // may be a credential
 	Decision *bucket.Decision
 }
 
@@ -57,16 +57,11 @@ func (r Report) IsNearerToDenial(other Report) bool {
 	if own == hasDenied || own == wouldDeny {
 		return r.Decision.RetryAfter > other.Decision.RetryAfter
 	}
-	return ratelimitfields.IsTighter(r.Rule, r.Decision, other.Rule, other.Decision)
+	return ratelimitfields.RoomOf(r.Decision).IsTighter(ratelimitfields.RoomOf(other.Decision))
 }
 
-// reportOf returns the decision of c.
-func (req *Request[R]) reportOf(c *Charge[R]) Report {
-	if c.Rule.IsLowPriority() {
-		return Report{req.RuleInForce(c), c.Key, &c.Decision}
-	}
-	return Report{c.Rule, c.Key, &c.Decision}
-}
+// report returns the decision of c.
+func (c *Charge[R]) report() Report { return Report{c.Rule, c.Key, &c.Decision} }
 
 // NearestToDenial returns the decision that is nearest to a denial among all middlewares in ctx. A
 // penalty counts only if it would deny. ok is false if no limit decided the request.
@@ -81,7 +76,7 @@ func (req *Request[R]) nearestToDenial() (nearest Report, ok bool) {
 			if !c.Decided || isIdlePenalty {
 				continue
 			}
-			if r := req.reportOf(c); !ok || r.IsNearerToDenial(nearest) {
+			if r := c.report(); !ok || r.IsNearerToDenial(nearest) {
 				nearest, ok = r, true
 			}
 		}
@@ -128,7 +123,7 @@ func (req *Request[R]) admitAndTrace() (*Denial, error) {
 	var report Report
 	switch {
 	case denial != nil:
-		report = req.reportOf(req.Charges[denial.Index])
+		report = req.Charges[denial.Index].report()
 	case err == nil:
 		report, _ = req.nearestToDenial()
 	}

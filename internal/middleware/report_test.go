@@ -25,6 +25,7 @@ func (t *recordingTracer) TraceRequest(_ context.Context, r Report, waited time.
 func TestReportOfARequest(t *testing.T) {
 	for name, x := range map[string]struct{ outer, inner, want string }{
 		"fewer tokens":         {"5/hour", "9/hour", "outer true none 0s"},
+		"a tie":                {"10/day", "10/minute", "outer true none 0s"},
 		"a reserve":            {"7/hour", "10/hour; low priority 50%", "inner true none 0s"},
 		"a denial":             {"1/hour; mode shadow", "1/minute", "inner false <nil> 0s"},
 		"a penalty":            {"9/hour", "1/minute; penalty 1/hour", "inner false penalty 0s"},

@@ -65,6 +65,13 @@ func comparedCalls() map[string]comparedCall {
 			d, _ := l.Take(ctx, rule, key, cost)
 			return d, err
 		}),
+		"Unblock": deciding(func(l limiter, ctx context.Context, rule *bucket.Rule, key string, cost int64) (bucket.Decision, error) {
+			_, _ = l.Take(ctx, rule, key, cost)
+			_ = l.Block(ctx, rule, key, time.Minute)
+			err := l.Unblock(ctx, rule, key)
+			d, _ := l.Take(ctx, rule, key, cost)
+			return d, err
+		}),
 		"AdmitJob": func(w *world, cost int64) (string, error) {
 			delay, err := w.limiter().AdmitJob(w.Context(), w.ruleOfAnn(), "ann", cost)
 			return delay.String(), err
@@ -117,12 +124,12 @@ func TestFakeAnswersLikeANode(t *testing.T) {
 
 // comparedRules returns each kind of limit, with counts of 0 and 10, in each mode.
 func comparedRules() (texts []string) {
-	for _, limit := range []string{"/hour", "/hour leaky", "/hour fixed", "/hour sliding", "/hour log", "/day calendar", "/hour; 20/day", " concurrent"} {
+	for _, limit := range []string{"/hour", "/hour leaky", "/hour fixed", "/hour sliding", "/hour log", "/day calendar", "/hour; 20/day", "/hour; low priority 20%", " concurrent"} {
 		for _, mode := range []bucket.Mode{bucket.Enforce, bucket.Shadow, bucket.Off} {
 			texts = append(texts, fmt.Sprint("0", limit, "; mode ", mode), fmt.Sprint("10", limit, "; mode ", mode))
 		}
 	}
-	return texts
+	return append(texts, "10/hour; 10/day", "10/day; 10/hour")
 }
 
 // compare makes the call on a new fake and on the node, and then resets the node's keys.

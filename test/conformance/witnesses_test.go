@@ -58,7 +58,6 @@ type trial struct {
 
 type routeLimit struct {
 	rule     *bucket.Rule
-	reserved int64 // percent
 	cost     int64
 	charging int // 0 for no option, 1 for Cost, 2 with CostByHandler, 3 with PeekFirst too
 	isInner  bool
@@ -92,8 +91,7 @@ func (s *trial) drawRoute() {
 		l := routeLimit{rule: bucket.MustRule(fmt.Sprint("rule", i, draw(s, "", "@gold")), text), cost: 1}
 		l.isInner = s.isMiddleware() && draw(s, false, true)
 		if !isSpecial(l.rule) {
-			l.reserved = draw[int64](s, 0, 0, 40, 75)
-			l.rule = l.rule.LowPriority(int(l.reserved))
+			l.rule = l.rule.LowPriority(draw(s, 0, 0, 40, 75))
 			if s.frontend != "Envoy" {
 				l.cost = min(draw[int64](s, 1, 1, 1, 2), l.rule.Capacity())
 			}
@@ -184,14 +182,6 @@ func (s *trial) judgeRequest() {
 	}
 }
 
-// usable returns the tokens of d without the reserve.
-func (s *trial) usable(a *nodeAnswer, d bucket.Decision) int64 {
-	if d.Reason == bucket.ByPenalty {
-		return d.Remaining
-	}
-	return max(0, d.Remaining-d.Limit.Capacity()*s.limit(a.rule.Name()).reserved/100)
-}
-
 func (s *trial) verdict() (v verdict) {
 	distance := func(a *nodeAnswer) []int64 {
 		switch d := a.decided; {
@@ -206,7 +196,7 @@ func (s *trial) verdict() (v verdict) {
 		case d.BySlack:
 			return []int64{3}
 		}
-		return []int64{2, s.usable(a, a.decided)}
+		return []int64{2, a.decided.Remaining, -ceilSeconds(a.decided.ResetAfter)}
 	}
 	all := slices.Collect(maps.Values(s.spy.answers))
 	least := distance(slices.MinFunc(all, func(a, b *nodeAnswer) int { return slices.Compare(distance(a), distance(b)) }))
@@ -242,13 +232,13 @@ func (s *trial) judgeSpan(got map[string]any, t testimony, v verdict, waited tim
 	want := map[string]any{
 		"rule": a.rule.FullName(), "outcome": v.outcome, "limit": d.Limit.String(), "reason": a.reason().String(),
 		"path": d.Path.String(), "degraded": d.Degraded, "by_slack": d.BySlack, "wait": waited.Seconds(),
-		"remaining": s.usable(a, d), "retry_after": max(d.RetryAfter, v.wait).Seconds(),
+		"remaining": d.Remaining, "retry_after": max(d.RetryAfter, v.wait).Seconds(),
 	}
 	if d.BySlack {
-		want["remaining"] = nil
+		want["remaining"] = int64(-1)
 	}
 	if v.outcome != "allowed" && (want["retry_after"] == 0.0 || d.RetryAfter == bucket.Never) {
-		want["retry_after"] = nil
+		want["retry_after"] = -1.0
 	}
 	if t.isDenied && s.hasSilentOwner { // an outer limit may wait for it afterwards
 		delete(want, "wait")
@@ -367,7 +357,7 @@ func (s *trial) judgeHeaders(t testimony, v verdict) {
 		same := slices.DeleteFunc(slices.Clone(policies), func(p item) bool { return p.name() != it.name() })
 		isDescribed := func(a *nodeAnswer) bool {
 			hasQuota := a.reason() == bucket.ByPenalty || len(same) == 1 && same[0].parameter("q") == a.latest.Limit.Count
-			return a.latest.Limit.String() == it.name() && hasQuota && it.parameter("r") == s.usable(a, a.latest)
+			return a.latest.Limit.String() == it.name() && hasQuota && it.parameter("r") == a.latest.Remaining
 		}
 		if !slices.ContainsFunc(candidates, isDescribed) {
 			s.Errorf("RateLimit: %s with the policy %s describes no limit", it, same)
@@ -377,14 +367,39 @@ func (s *trial) judgeHeaders(t testimony, v verdict) {
 		return
 	}
 	r := limits[0].parameter("r")
-	if slices.ContainsFunc(shown, func(a *nodeAnswer) bool { return !t.isDenied && s.usable(a, a.latest) < r }) {
+	if slices.ContainsFunc(shown, func(a *nodeAnswer) bool { return !t.isDenied && a.latest.Remaining < r }) {
 		s.Errorf("RateLimit: %s isn't the tightest", limits[0])
 	}
 	if got := t.header.Values("X-RateLimit-Remaining"); s.frontend != "grpcmw" && !slices.Equal(got, []string{fmt.Sprint(r)}) {
 		s.Errorf("X-RateLimit-Remaining: got %q, want %d", got, r)
 	}
+	if !t.isDenied && !s.hasSilentOwner {
+		s.judgeTie(t, limits[0])
+	}
 	if isZeroed := s.frontend == "Envoy" && t.isDenied; t.remaining != nil && *t.remaining != r && !isZeroed {
 		s.Errorf("remaining: got %d, want %d", *t.remaining, r)
+	}
+}
+
+// judgeTie wants the headers of an admission to show, of the limits with the fewest tokens, the one that is reset last.
+func (s *trial) judgeTie(t testimony, first item) {
+	shown := s.shown()
+	if slices.ContainsFunc(shown, func(a *nodeAnswer) bool { return isSpecial(a.rule) }) { // their times are unknown, or have aged
+		return
+	}
+	tied := slices.DeleteFunc(shown, func(a *nodeAnswer) bool { return a.latest.Remaining != first.parameter("r") })
+	var last int64
+	for _, a := range tied {
+		last = max(last, ceilSeconds(a.latest.ResetAfter))
+	}
+	if got := number(t.header.Get("X-RateLimit-Reset")); s.frontend != "grpcmw" && got != last {
+		s.Errorf("X-RateLimit-Reset: got %d, want %d", got, last)
+	}
+	isNamed := func(a *nodeAnswer) bool {
+		return a.latest.Limit.String() == first.name() && ceilSeconds(a.latest.ResetAfter) == last
+	}
+	if first.parameter("r") > 0 && !slices.ContainsFunc(tied, isNamed) { // for r=0, see obey
+		s.Errorf("RateLimit: %s comes first, but another limit has as many tokens, and is reset later", first)
 	}
 }
 

@@ -65,7 +65,7 @@ func (f forecast) savedCalls() int64 {
 	if f.Limit.Algorithm == bucket.LeakyBucket { // Remaining counts the free places in its queue
 		return 0
 	}
-	return max(0, f.Remaining-f.Reserved) / f.tokens
+	return f.Remaining / f.tokens
 }
 
 // callInterval returns the time in which the scarcest limit regains the tokens of one call, but at

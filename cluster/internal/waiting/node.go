@@ -37,8 +37,7 @@ type Node interface {
 // Answer is the result of Node.Ask.
 type Answer struct {
 	bucket.Decision
-	HasPlace bool  // the caller stands in the key's line
-	Reserved int64 // the tokens of Limit that a call of low priority must leave
+	HasPlace bool // the caller stands in the key's line
 }
 
 // callerUnder returns how a call waits under a rule in force.
