@@ -19,16 +19,19 @@ import (
 )
 
 // Under load, replicas with snapshots go from the earlier commit to this build, and back. Every
-// quota then has counted exactly the costs of its requests, whichever build settled them.
+// quota then has counted exactly the costs of its requests, whichever build settled them. Only the
+// calls of a job that imports and reads quotas fail, and only until the deploy has ended.
 func TestUpgradeFromEarlierCommit(t *testing.T) {
 	old, this, names := earlier.Test(t, "replica_test.go"), os.Args[0], []string{"a", "b", "c"}
 	s := newService(t, "")
 	s.snapshots = t.TempDir()
 	s.start(old, names...)
 	l := newLoad(s)
+	job := &quotaJob{load: l}
 
 	for _, deploy := range []struct{ name, program string }{{"the upgrade", this}, {"the rollback", old}} {
-		l.runDuring(func() {
+		l.runDuring(job, func() {
+			job.isMixed.Store(true)
 			for _, name := range names {
 				l.drain(s.replicas[name])
 				s.remove(name).stop()
@@ -36,7 +39,10 @@ func TestUpgradeFromEarlierCommit(t *testing.T) {
 				l.add(s.replicas[name])
 				l.awaitRequests()
 			}
+			job.isMixed.Store(false)
+			l.awaitRequests()
 		})
+		job.checkFailures(deploy.name)
 		l.check(deploy.name)
 		s.check(deploy.name)
 	}
@@ -100,20 +106,19 @@ func (l *load) drain(p *process) {
 	l.replicas = slices.DeleteFunc(l.replicas, func(q *process) bool { return q == p })
 }
 
-// runDuring makes requests until f returns.
-func (l *load) runDuring(f func()) {
+// runDuring makes requests, and runs the job, until f returns.
+func (l *load) runDuring(job *quotaJob, f func()) {
 	var isOver atomic.Bool
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer isOver.Store(true)
-	for range 8 {
+	for _, step := range append(slices.Repeat([]func() error{l.request}, 8), job.step) {
 		clients.Go(func() {
 			for !isOver.Load() {
-				if err := l.request(); err != nil {
+				if err := step(); err != nil {
 					l.t.Error(err)
 					return
 				}
-				l.requests.Add(1)
 				time.Sleep(rand.N(10 * time.Millisecond))
 			}
 		})
@@ -136,6 +141,7 @@ func (l *load) awaitRequests() {
 func (l *load) request() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	defer l.requests.Add(1)
 	a, p := pick(l.accounts), pick(l.replicas)
 	r, err := a.reserve(p)
 	if err != nil {
@@ -184,6 +190,9 @@ const reservedTokens = 5
 
 func (a *account) reserve(p *process) (reservation, error) {
 	taken, err := p.post("/take", map[string]any{"rule": a.rule, "key": a.key, "cost": reservedTokens})
+	if taken.Degraded {
+		err = fmt.Errorf("%s has decided about %s under %s without its owner", p.Name, a.key, a.rule)
+	}
 	return reservation{a, taken.Receipt}, err
 }
 
@@ -197,8 +206,9 @@ func (r reservation) settle(p *process) error {
 
 // answer has the fields of the JSON API's answers that the test reads.
 type answer struct {
-	Receipt string
-	Limits  []struct{ Used int64 }
+	Receipt  string
+	Degraded bool
+	Limits   []struct{ Used int64 }
 }
 
 func (p *process) post(path string, fields map[string]any) (a answer, err error) {

@@ -3,65 +3,79 @@
 package upgrade
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
-	"sync"
-	"testing"
+	"math/rand/v2"
+	"net/http"
+	"sync/atomic"
 	"time"
 
-	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/test/processes/child"
-	"github.com/shoal-dev/shoal/test/processes/earlier"
-	"github.com/shoal-dev/shoal/test/processes/replica"
 )
 
-// Three replicas of this build import the same counts at once, and an owner of the earlier commit has a
-// quarter of the keys.
-func TestQuotasAtEarlierCommit(t *testing.T) {
-	const customers = 200
-	old := start(t, replica.Config{Name: "old"}, child.Options{Program: earlier.Test(t, "replica_test.go")})
-	var importers [3]replica.Server
-	for i := range importers {
-		config := replica.Config{Name: fmt.Sprint("new-", i), Seeds: []string{old.gossip}, RequestTimeout: 5 * time.Second, LogLevel: replica.Quiet}
-		must(t, importers[i].Start(config, new(string)))
-		defer importers[i].Node.Close()
-	}
-	must(t, replica.Await(func(states []replica.State) error {
-		for i := range importers {
-			var state replica.State
-			must(t, importers[i].State(child.None{}, &state))
-			states = append(states, state)
-		}
-		return replica.Settled(states)
-	}, old.Process))
+// quotaJob imports and reads the quotas of its customers beside a load, at any replica.
+type quotaJob struct {
+	*load
+	imported [50]int64 // the last count that was imported for each customer; only step uses it
 
-	// Choose a billing day that is far away, so that no period ends during the test.
-	asOf, day := time.Now(), (time.Now().UTC().Day()+14)%28+1
-	plan := bucket.MustRule("api", fmt.Sprint("10/hour; quota = 1000/month calendar from ", day))
-	node, atOld := importers[0].Node, 0
-	for i := range customers {
-		key, used := fmt.Sprint(i), int64(1+10*i) // up to twice the quota
-		_, err := node.Take(t.Context(), plan, key, 1)
-		must(t, err)
-		var imports sync.WaitGroup
-		for _, importer := range importers {
-			imports.Go(func() {
-				if err := importer.Node.ImportQuota(t.Context(), plan, key, used, asOf); err != nil {
-					t.Errorf("ImportQuota(%s, %d) = %v, want nil", key, used, err)
-				}
-			})
-		}
-		imports.Wait()
-		if quota, err := node.Quota(t.Context(), plan, key); quota.Used != used || quota.End.Day() != day || err != nil {
-			t.Errorf("Quota(%s) = %+v, %v; want %d used until day %d", key, quota, err, used, day)
-		}
-		if usage, err := node.Usage(t.Context(), plan, key); err != nil || usage.Limits[0].Used != 1 || usage.Limits[1].Debt != 0 {
-			t.Errorf("Usage(%s) = %+v, %v; want 1 token of the rate used, and no debt", key, usage, err)
-		}
-		if node.Locate(plan, key).Assigned == old.Name {
-			atOld++
-		}
+	isMixed                  atomic.Bool  // both builds may be running, so a call may fail
+	calls, failures, refused atomic.Int64 // refused counts the failures that blame an earlier build
+}
+
+// step raises the count of a customer, and reads it back.
+func (j *quotaJob) step() error {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	customer := rand.N(len(j.imported))
+	// A failed import may have counted, so the next one repeats its count.
+	key, used := fmt.Sprint("customer ", customer), j.imported[customer]+100
+	fields := map[string]any{"rule": "calendar", "key": key, "used": used, "as_of": time.Now()}
+	if _, isDone, err := j.call("/import-quota", fields); !isDone {
+		return err
 	}
-	if atOld == 0 {
-		t.Error("the earlier commit owns none of the keys")
+	j.imported[customer] = used
+	got, isDone, err := j.call("/quota", map[string]any{"rule": "calendar", "key": key})
+	if isDone && got != used {
+		return fmt.Errorf("%s has used %d tokens after an import of %d", key, got, used)
+	}
+	return err
+}
+
+// call returns no error for a call that fails as it may during a deploy.
+func (j *quotaJob) call(path string, fields map[string]any) (used int64, isDone bool, err error) {
+	body, err := json.Marshal(fields)
+	if err != nil {
+		return 0, false, err
+	}
+	wasMixed := j.isMixed.Load()
+	reply, err := child.Call[Post, Reply](pick(j.replicas).Process, "Try", Post{path, body})
+	j.calls.Add(1)
+	switch {
+	case err != nil:
+		return 0, false, err
+	case reply.Status == http.StatusOK:
+		var quota struct{ Used int64 }
+		err = json.Unmarshal(reply.Body, &quota)
+		return quota.Used, err == nil, err
+	case reply.Status == http.StatusServiceUnavailable && (wasMixed || j.isMixed.Load()):
+		j.failures.Add(1)
+		if bytes.Contains(reply.Body, []byte("runs an earlier build; try again when all replicas are upgraded")) {
+			j.refused.Add(1)
+		}
+		return 0, false, nil
+	}
+	return 0, false, fmt.Errorf("%s %s: status %d: %s", path, body, reply.Status, reply.Body)
+}
+
+// checkFailures expects that the failures of a deploy have named their cause. A few can't, because their key
+// has moved to an earlier build during the call.
+func (j *quotaJob) checkFailures(deploy string) {
+	j.t.Helper()
+	calls, failures, refused := j.calls.Swap(0), j.failures.Swap(0), j.refused.Swap(0)
+	j.t.Logf("in %s, %d of %d calls for quotas have failed, and %d of those blame an earlier build", deploy, failures, calls, refused)
+	const moves = 6 // each of three replicas leaves and joins
+	if refused == 0 || failures-refused > moves {
+		j.t.Errorf("in %s, %d of %d failures blame an earlier build, want some, and all but %d", deploy, refused, failures, moves)
 	}
 }

@@ -42,6 +42,7 @@ var quotas = []*bucket.Rule{
 	bucket.MustRule("fixed", "1000000000/720h fixed"),
 	bucket.MustRule("sliding", "1000000000/720h sliding"),
 	bucket.MustRule("slack", "1000000000/720h fixed; slack 1000"),
+	bucket.MustRule("calendar", fmt.Sprint("1000000000/month calendar from ", (time.Now().UTC().Day()+14)%28+1)),
 }
 
 var exports = bucket.MustRule("exports", "1 concurrent")
