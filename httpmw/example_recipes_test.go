@@ -29,17 +29,18 @@ func Example_plans() {
 	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 
-	plans := map[string]*bucket.Rule{
-		"free": bucket.MustRule("api@free", "1/minute; quota = 1000/month calendar"),
-		"gold": bucket.MustRule("api@gold", "1000/minute; quota = 100000/month calendar"),
+	plans := map[string]struct{ rate, quota *bucket.Rule }{
+		"free": {bucket.MustRule("rate@free", "1/minute"), bucket.MustRule("quota@free", "quota = 1000/month calendar")},
+		"gold": {bucket.MustRule("rate@gold", "1000/minute"), bucket.MustRule("quota@gold", "quota = 100000/month calendar")},
 	}
 	sender := func(r *http.Request) customer { // from the authentication, never from a header alone
 		c, _ := r.Context().Value(customerKey{}).(customer)
 		return c
 	}
 	byID := func(r *http.Request) (string, error) { return sender(r).id, nil }
-	byPlan := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan] }
-	handler := httpmw.New(node, httpmw.KeyFunc(byID)).RuleBy(byPlan).Wrap(page)
+	rateOf := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan].rate }
+	quotaOf := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan].quota }
+	handler := httpmw.New(node, httpmw.KeyFunc(byID)).RuleBy(rateOf).RuleBy(quotaOf).Wrap(page)
 
 	for _, c := range []customer{{"ann", "free"}, {"ann", "free"}, {"bob", "gold"}, {"bob", "gold"}, {"ann", "gold"}, {"bob", "free"}, {"eve", "unknown"}} {
 		w := httptest.NewRecorder()
@@ -47,11 +48,11 @@ func Example_plans() {
 		fmt.Println(c.id, w.Code)
 	}
 
-	usage, err := node.Usage(context.Background(), plans["gold"], "bob")
+	usage, err := node.Usage(context.Background(), plans["gold"].quota, "bob")
 	if err != nil {
 		panic(err)
 	}
-	quota := usage.Limits[1]
+	quota := usage.Limits[0]
 	fmt.Println(quota.Used, quota.Remaining)
 	// Output:
 	// ann 200
@@ -72,7 +73,7 @@ func Example_unlimitedPlan() {
 	}
 	defer node.Close()
 	page := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	plans := map[string]*bucket.Rule{"free": bucket.MustRule("api@free", "2/hour")}
+	plans := map[string]*bucket.Rule{"free": bucket.MustRule("rate@free", "2/hour")}
 	sender := func(r *http.Request) customer { return r.Context().Value(customerKey{}).(customer) }
 	byID := func(r *http.Request) (string, error) { return sender(r).id, nil }
 

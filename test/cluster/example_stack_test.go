@@ -34,7 +34,7 @@ func productionStack(node bucket.Limiter, runs *stackRuns) http.Handler {
 
 	limits := httpmw.New(node, httpmw.ContextValue(customerKey{}))
 	perAddress := limits.Rule("address", "1000/minute; slack 100", httpmw.TrustHops(1))
-	plan := limits.Rule("plan", "10/second; quota = 10000/month calendar", httpmw.RefundDenied())
+	plan := limits.Rule("rate", "10/second").Rule("quota", "quota = 10000/month calendar", httpmw.RefundDenied())
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /search", search)
@@ -104,7 +104,7 @@ func TestProductionStackUnderAFlood(t *testing.T) {
 					s.Errorf("%d exports ran, want 5", got)
 				}
 				served := stack.searches.Load() - rounds + stack.exports.Load()
-				quota := bucket.MustRule("plan", "quota = 10000/month calendar")
+				quota := bucket.MustRule("quota", "quota = 10000/month calendar")
 				if used := 10000 - s.Replicas[0].Left(quota, "flooder 0"); used != served {
 					s.Errorf("the flood used %d of its quota, want the %d served requests", used, served)
 				}

@@ -10,9 +10,9 @@ import (
 
 // serveWithTokens is the recipe "Requests and tokens" of docs/quotas.md. answer does the work, and
 // returns its cost.
-func serveWithTokens(ctx context.Context, node *cluster.Node, requests, quota *bucket.Rule, customer string, answer func() int64) bool {
+func serveWithTokens(ctx context.Context, node *cluster.Node, rate, quota *bucket.Rule, customer string, answer func() int64) bool {
 	both, err := node.TakeAll(ctx, []bucket.Charge{
-		{Rule: requests, Key: customer, Tokens: 1},
+		{Rule: rate, Key: customer, Tokens: 1},
 		{Rule: quota, Key: customer, Tokens: 1},
 	})
 	if err != nil || !both.Allowed() {
@@ -31,10 +31,10 @@ func Example_requestsAndTokens() {
 		panic(err)
 	}
 	defer node.Close()
-	requests, quota := bucket.MustRule("requests", "2000/minute"), bucket.MustRule("tokens", "1000000/month calendar; mode shadow")
+	rate, quota := bucket.MustRule("requests", "2000/minute"), bucket.MustRule("tokens", "1000000/month calendar; mode shadow")
 
 	for range 1260 {
-		serveWithTokens(ctx, node, requests, quota, "acme", func() int64 { return 4000 })
+		serveWithTokens(ctx, node, rate, quota, "acme", func() int64 { return 4000 })
 	}
 	for _, d := range node.Metrics().Decisions {
 		fmt.Println(d.Rule, d.Outcome, d.Count)

@@ -29,10 +29,12 @@ import (
 )
 
 const (
-	rootModule = "github.com/shoal-dev/shoal"
-	sidecar    = "cmd/shoal"
-	demo       = "cmd/demo"
-	sbomTool   = "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0"
+	rootModule        = "github.com/shoal-dev/shoal"
+	sidecar           = "cmd/shoal"
+	demo              = "cmd/demo"
+	productionExample = "examples/production"
+	quotasExample     = "examples/quotas"
+	sbomTool          = "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0"
 )
 
 func main() {
@@ -63,7 +65,7 @@ func run(version string) error {
 		return err
 	}
 	for _, step := range []func() error{
-		r.setClientVersions, r.packLibraries, r.packPrograms, r.tryLibraries, r.trySidecar, r.tryDemo, r.packClients, r.writeDist, r.printCommands,
+		r.setClientVersions, r.packLibraries, r.packPrograms, r.tryLibraries, r.trySidecar, r.tryDemo, r.tryExamples, r.packClients, r.writeDist, r.printCommands,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -106,7 +108,8 @@ type release struct {
 }
 
 func newRelease(top, work, version string) (*release, error) {
-	r := &release{version: version, repoDir: top, tempDir: work, cloneDir: filepath.Join(work, "clone"), libraries: []string{"."}, programs: []string{sidecar, demo}}
+	r := &release{version: version, repoDir: top, tempDir: work, cloneDir: filepath.Join(work, "clone"), libraries: []string{"."}}
+	r.programs = []string{sidecar, demo, productionExample, quotasExample}
 	_, cloneErr := output(work, nil, "git", "clone", "--quiet", top, r.cloneDir)
 	files, listErr := output(top, nil, "git", "ls-files", "contrib/*/go.mod")
 	upstream, envErr := output(top, nil, "go", "env", "GOPROXY")

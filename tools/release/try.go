@@ -20,7 +20,7 @@ import (
 // tryLibraries gets each library in an empty module, and builds a program without "go mod tidy".
 // For the root module, that is the README's program.
 func (r *release) tryLibraries() error {
-	hello, err := os.ReadFile(filepath.Join(r.cloneDir, "cmd/hello/main.go"))
+	hello, err := os.ReadFile(filepath.Join(r.cloneDir, "examples/hello/main.go"))
 	if err != nil {
 		return err
 	}
@@ -90,6 +90,18 @@ func (r *release) tryDemo() error {
 		return fmt.Errorf("go run %s: %w", latest, err)
 	}
 	fmt.Println("works: go run", latest)
+	return nil
+}
+
+// tryExamples runs the examples that are modules, as far as their usage message.
+func (r *release) tryExamples() error {
+	for _, dir := range []string{productionExample, quotasExample} {
+		latest := path.Join(rootModule, dir) + "@latest"
+		if _, err := output(r.tempDir, r.env, "go", "run", latest, "-help"); err != nil {
+			return err
+		}
+		fmt.Println("works: go run", latest)
+	}
 	return nil
 }
 

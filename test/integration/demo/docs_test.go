@@ -18,7 +18,7 @@ import (
 // The README's two replicas allow five of its six requests.
 func TestCommandsOfTheREADME(t *testing.T) {
 	hello := filepath.Join(t.TempDir(), "hello")
-	build := exec.Command("go", "build", "-o", hello, "./cmd/hello")
+	build := exec.Command("go", "build", "-o", hello, "./examples/hello")
 	build.Dir = program.Root(t)
 	program.Must(t, build)
 	s := newSession(t, "README.md", "go run .", hello+" -listen 127.0.0.1:8000") // the default; a later flag overrides it

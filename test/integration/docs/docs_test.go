@@ -51,7 +51,7 @@ func readFiles(t *testing.T, pattern string) map[string]string {
 func inDocs(t *testing.T, pattern string, minimum int, check func(page, found string)) {
 	t.Helper()
 	count := 0
-	for page, text := range readFiles(t, `^([^/]+|(docs|contrib)/.+)\.md$`) {
+	for page, text := range readFiles(t, `^([^/]+|(docs|contrib|examples)/.+)\.md$`) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 			count++
 			check(page, m[1])
@@ -69,7 +69,7 @@ func words(code string) string {
 }
 
 // exampleFiles matches the files from which the documentation takes its Go code.
-const exampleFiles = `/example\w*_test\.go$|^(cmd/hello|test/integration/production)/main\.go$`
+const exampleFiles = `/example\w*_test\.go$|^examples/.*\.go$`
 
 // Each block of Go code in the documentation is a part of an example, so the code compiles.
 func TestDocsHaveTestedCode(t *testing.T) {

@@ -55,7 +55,7 @@ func TestSizesOfBinaries(t *testing.T) {
 		}
 		check(l.row, source)
 	}
-	check("and Shoal", "./cmd/hello")
-	check("stripped", "-ldflags=-s -w", "./cmd/hello")
-	check("-tags grpcnotrace", "-ldflags=-s -w", "-tags=grpcnotrace", "./cmd/hello")
+	check("and Shoal", "./examples/hello")
+	check("stripped", "-ldflags=-s -w", "./examples/hello")
+	check("-tags grpcnotrace", "-ldflags=-s -w", "-tags=grpcnotrace", "./examples/hello")
 }

@@ -40,7 +40,7 @@ func TestGoGet(t *testing.T) {
 		go mod init example.com/hello
 		go mod edit -replace "$shoal=$ROOT"
 		go get $shoal@v0.0.0
-		cp "$ROOT/cmd/hello/main.go" .
+		cp "$ROOT/examples/hello/main.go" .
 		go build . $shoal/bucket/... $shoal/grpcmw $shoal/outgoing $shoal/contrib/...`
 	shell := exec.Command("sh", "-ec", script)
 	shell.Dir = t.TempDir()

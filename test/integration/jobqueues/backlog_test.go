@@ -19,6 +19,7 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/examples/parts/jobqueues"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/internal/testutil/waittest"
 	"github.com/shoal-dev/shoal/test/integration/internal/postgres"
@@ -33,7 +34,7 @@ const (
 
 func TestRiverWorksOffABacklog(t *testing.T) {
 	t.Parallel()
-	runRiver(t, riverConfig(setup.Node(t, cluster.Config{})), startProvider(t, 0), backlogJobs)
+	runRiver(t, jobqueues.RiverConfig(setup.Node(t, cluster.Config{})), startProvider(t, 0), backlogJobs)
 }
 
 // The slots allow half of the rate. Without a slot for each job, the calls would queue for the
@@ -41,9 +42,9 @@ func TestRiverWorksOffABacklog(t *testing.T) {
 func TestRiverUnderAConcurrencyLimit(t *testing.T) {
 	t.Parallel()
 	node := setup.Node(t, cluster.Config{})
-	config := riverConfig(node)
+	config := jobqueues.RiverConfig(node)
 	config.Workers = river.NewWorkers()
-	river.AddWorker(config.Workers, newSlotWorker(node))
+	river.AddWorker(config.Workers, jobqueues.NewSlotWorker(node))
 	runRiver(t, config, startProvider(t, time.Second), 90)
 }
 
@@ -110,11 +111,11 @@ func runAsynq(t *testing.T, tasks int, option asynq.Option) (postponed int64) {
 	}
 
 	var putBack atomic.Int64
-	config := asynqConfig()
+	config := jobqueues.AsynqConfig()
 	config.LogLevel = asynq.WarnLevel
 	config.ErrorHandler = asynq.ErrorHandlerFunc(func(context.Context, *asynq.Task, error) { putBack.Add(1) })
 	server := asynq.NewServer(redis, config)
-	setup.Must(t, server.Start(newSyncHandler(setup.Node(t, cluster.Config{}))))
+	setup.Must(t, server.Start(jobqueues.NewSyncHandler(setup.Node(t, cluster.Config{}))))
 	defer server.Shutdown()
 
 	inspector := asynq.NewInspector(redis)
@@ -145,9 +146,9 @@ func startProvider(t *testing.T, callLength time.Duration) *provider {
 	return p
 }
 
-func (p *provider) jobs(count int) (jobs []SyncArgs) {
+func (p *provider) jobs(count int) (jobs []jobqueues.SyncArgs) {
 	for i := range count {
-		jobs = append(jobs, SyncArgs{Account: "acme", URL: fmt.Sprint(p.url, "/orders/", i)})
+		jobs = append(jobs, jobqueues.SyncArgs{Account: "acme", URL: fmt.Sprint(p.url, "/orders/", i)})
 	}
 	return jobs
 }

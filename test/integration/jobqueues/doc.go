@@ -1,7 +1,6 @@
-// Package jobqueues has the examples for River and asynq from "Job queues" in docs/jobs.md. Its
-// tests run them on real servers:
+// Package jobqueues runs the examples for River and asynq, of examples/parts, on real servers:
 //
 //	go test -tags programs ./jobqueues
 //
-// They need the Debian packages postgresql and redis-server.
+// The tests need the Debian packages postgresql and redis-server.
 package jobqueues

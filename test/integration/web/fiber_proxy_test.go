@@ -18,10 +18,10 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/fibermw"
+	"github.com/shoal-dev/shoal/examples/parts/fiber2"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
-	"github.com/shoal-dev/shoal/test/integration/web/fiber2"
 )
 
 // A client that has used up its limit forges addresses behind HAProxy. None of its requests passes,

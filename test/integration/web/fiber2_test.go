@@ -1,4 +1,4 @@
-package fiber2
+package web
 
 import (
 	"bufio"
@@ -17,13 +17,14 @@ import (
 
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/examples/parts/fiber2"
 	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/testutil/operator"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // Behind each middleware, a handler still has its route parameters and its user.
-func TestLimits(t *testing.T) {
+func TestFiber2Limits(t *testing.T) {
 	node := setup.Node(t, cluster.Config{})
 	app := fiber.New()
 	get := func(target string) (string, http.Header) {
@@ -52,11 +53,11 @@ func TestLimits(t *testing.T) {
 		c.Locals("user", c.Query("user", "alice"))
 		return c.Next()
 	})
-	app.Get("/rate/:id", Limit(node, bucket.MustRule("rate", "1/hour"), user), handler)
-	app.Get("/address/:id", Limit(node, bucket.MustRule("address", "1/hour"), Address(httpmw.ClientIP())), handler)
-	app.Get("/login/:id", LimitFailures(node, bucket.MustRule("login", "2/hour"), user), handler)
-	app.Get("/both/:id", Limit(node, bucket.MustRule("outer", "60/hour"), user), Limit(node, bucket.MustRule("inner", "0/hour"), user), handler)
-	app.Get("/slots/:id", LimitConcurrency(node, bucket.MustRule("slots", "1 concurrent"), user), handler)
+	app.Get("/rate/:id", fiber2.Limit(node, bucket.MustRule("rate", "1/hour"), user), handler)
+	app.Get("/address/:id", fiber2.Limit(node, bucket.MustRule("address", "1/hour"), fiber2.Address(httpmw.ClientIP())), handler)
+	app.Get("/login/:id", fiber2.LimitFailures(node, bucket.MustRule("login", "2/hour"), user), handler)
+	app.Get("/both/:id", fiber2.Limit(node, bucket.MustRule("outer", "60/hour"), user), fiber2.Limit(node, bucket.MustRule("inner", "0/hour"), user), handler)
+	app.Get("/slots/:id", fiber2.LimitConcurrency(node, bucket.MustRule("slots", "1 concurrent"), user), handler)
 
 	const served, failed, denied = "200 alice 7", "401 Unauthorized", "429 Too Many Requests"
 	for _, tt := range []struct{ target, want string }{
@@ -87,7 +88,7 @@ func TestLimits(t *testing.T) {
 }
 
 // Each case sends 100 requests under a limit of 5.
-func TestAddress(t *testing.T) {
+func TestFiber2Address(t *testing.T) {
 	proxies := netip.MustParsePrefix("10.0.0.0/8")
 	for name, tt := range map[string]struct {
 		key       httpmw.Key
@@ -108,7 +109,7 @@ func TestAddress(t *testing.T) {
 			node := setup.Node(t, cluster.Config{})
 			runs := 0
 			app := fiber.New(fiber.Config{ProxyHeader: fiber.HeaderXForwardedFor, EnableIPValidation: true})
-			app.Get("/", Limit(node, bucket.MustRule("api", "5/hour"), Address(tt.key)), func(*fiber.Ctx) error {
+			app.Get("/", fiber2.Limit(node, bucket.MustRule("api", "5/hour"), fiber2.Address(tt.key)), func(*fiber.Ctx) error {
 				runs++
 				return nil
 			})
@@ -135,9 +136,9 @@ func TestAddress(t *testing.T) {
 }
 
 // adaptor.FiberApp builds the request itself, so it has no raw headers.
-func TestAddressBehindNetHTTP(t *testing.T) {
+func TestFiber2AddressBehindNetHTTP(t *testing.T) {
 	app := fiber.New()
-	app.Get("/", func(c *fiber.Ctx) error { return c.SendString(Address(httpmw.TrustHops(1))(c)) })
+	app.Get("/", func(c *fiber.Ctx) error { return c.SendString(fiber2.Address(httpmw.TrustHops(1))(c)) })
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
 	r.Header["X-Forwarded-For"] = []string{"198.51.100.1", "203.0.113.7"}
 	adaptor.FiberApp(app)(w, r)

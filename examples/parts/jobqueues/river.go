@@ -1,4 +1,4 @@
-package jobqueues_test
+package jobqueues
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// This file lets River work at a provider's pace. example_provider_test.go has the transport and the job.
+// This file lets River work at a provider's pace. provider.go has the transport and the job.
 
 // Kind names the job for River.
 func (SyncArgs) Kind() string { return "sync" }
@@ -31,8 +31,8 @@ func (w *SyncWorker) Work(ctx context.Context, job *river.Job[SyncArgs]) error {
 	return w.sync(ctx, job.Args)
 }
 
-// riverConfig returns the argument for river.NewClient. Stop that client before you close the node.
-func riverConfig(node bucket.Limiter) *river.Config {
+// RiverConfig returns the argument for river.NewClient. Stop that client before you close the node.
+func RiverConfig(node bucket.Limiter) *river.Config {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, &SyncWorker{syncer: syncer{node, newTransport(node)}})
 	return &river.Config{

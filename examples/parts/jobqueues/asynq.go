@@ -1,4 +1,4 @@
-package jobqueues_test
+package jobqueues
 
 import (
 	"context"
@@ -12,15 +12,15 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// This file lets asynq work at a provider's pace. example_provider_test.go has the transport and the job.
+// This file lets asynq work at a provider's pace. provider.go has the transport and the job.
 
 // postponedError puts a task back into its queue. If you have an ErrorHandler, let it ignore this error.
 type postponedError struct{ delay time.Duration }
 
 func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.delay) }
 
-// asynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
-func asynqConfig() asynq.Config {
+// AsynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
+func AsynqConfig() asynq.Config {
 	return asynq.Config{
 		// In all replicas together, each busy account can hold about 200 workers: the calls that its
 		// rate allows in 10 s. Run more, or others wait.
@@ -38,14 +38,14 @@ func asynqConfig() asynq.Config {
 	}
 }
 
-// syncHandler starts a task only if the provider can serve it, and postpones it otherwise.
-type syncHandler struct{ syncer }
+// SyncHandler starts a task only if the provider can serve it, and postpones it otherwise.
+type SyncHandler struct{ syncer }
 
-func newSyncHandler(node bucket.Limiter) *syncHandler {
-	return &syncHandler{syncer{node, newTransport(node)}}
+func NewSyncHandler(node bucket.Limiter) *SyncHandler {
+	return &SyncHandler{syncer{node, newTransport(node)}}
 }
 
-func (h *syncHandler) ProcessTask(ctx context.Context, task *asynq.Task) error {
+func (h *SyncHandler) ProcessTask(ctx context.Context, task *asynq.Task) error {
 	var args SyncArgs
 	if err := json.Unmarshal(task.Payload(), &args); err != nil {
 		return fmt.Errorf("%w: %w", err, asynq.SkipRetry)

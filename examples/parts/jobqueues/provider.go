@@ -1,4 +1,6 @@
-package jobqueues_test
+// Package jobqueues lets River and asynq work at a provider's pace, as docs/jobs.md describes. Copy
+// this file, and the one for your queue.
+package jobqueues
 
 import (
 	"context"

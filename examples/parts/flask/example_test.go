@@ -1,4 +1,5 @@
-package migrating_test
+// These programs show the features of Flask-Limiter in Shoal. docs/migrating/flask-limiter.md lists them.
+package flask_test
 
 import (
 	"context"

@@ -1,4 +1,9 @@
-// Command hello is the smallest service with limits. All running copies share them:
+// Command hello is the smallest service with limits. Start it, and the sixth request gets 429:
+//
+//	go run .
+//	curl -i '127.0.0.1:8000/?try=[1-6]'
+//
+// All copies that find each other share the limit:
 //
 //	SHOAL_BIND=127.0.0.1:7946 SHOAL_SEEDS=127.0.0.1:7946,127.0.0.1:7947 go run .
 //	SHOAL_BIND=127.0.0.1:7947 SHOAL_SEEDS=127.0.0.1:7946,127.0.0.1:7947 go run . -listen 127.0.0.1:8001

@@ -1,6 +1,16 @@
 // Command production is the service of docs/production.md, for you to copy. It has a limit for each
 // client and one for all, probes, metrics and the admin page, and loses neither a request nor a count
-// when it stops.
+// when it stops. Start it:
+//
+//	export ADMIN_PASSWORD=$(openssl rand -hex 32)
+//	go run .
+//
+// Then try these, with the same ADMIN_PASSWORD:
+//
+//	curl -i '127.0.0.1:8080/hello?name=ann'
+//	curl -i 127.0.0.1:8080/readyz
+//	curl -i 127.0.0.1:8081/metrics
+//	curl -i -u "ann:$ADMIN_PASSWORD" 127.0.0.1:8081/admin/status
 package main
 
 import (
@@ -75,12 +85,12 @@ func clientRoutes(node *cluster.Node) http.Handler {
 		fmt.Fprintln(w, "Hello,", r.FormValue("name"))
 	})
 	limits := httpmw.New(node, httpmw.TrustHops(1)) // by address, behind one load balancer
-	perClient := limits.Rule("api", "1000/hour fixed")
+	perAddress := limits.Rule("address", "1000/hour fixed")
 	// All clients share this limit: set it to what your service can bear. Its slack saves a round trip.
 	capacity := limits.Rule("capacity", "10000/second; slack 1000", httpmw.Const("all"))
 
 	mux := http.NewServeMux()
-	mux.Handle("/", perClient.Wrap(capacity.Wrap(api)))
+	mux.Handle("/", perAddress.Wrap(capacity.Wrap(api)))
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if !node.Ready() {
@@ -91,15 +101,20 @@ func clientRoutes(node *cluster.Node) http.Handler {
 }
 
 func operatorRoutes(node *cluster.Node) (http.Handler, error) {
-	page, err := admin.New(node, admin.Options{Password: credential.New(os.Getenv("ADMIN_PASSWORD"))})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prom.New(node))
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+
+	password := os.Getenv("ADMIN_PASSWORD")
+	if password == "" {
+		log.Print("the admin page is off, because ADMIN_PASSWORD isn't set")
+		return mux, nil
+	}
+	page, err := admin.New(node, admin.Options{Password: credential.New(password)})
 	if err != nil {
 		return nil, fmt.Errorf("ADMIN_PASSWORD: %w", err)
 	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(prom.New(node))
-
-	mux := http.NewServeMux()
 	mux.Handle("/admin/", http.StripPrefix("/admin", page))
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	return mux, nil
 }

@@ -1,4 +1,4 @@
-package jobqueues_test
+package jobqueues
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// This file extends example_river_test.go for a provider that also limits concurrent calls.
+// This file extends river.go for a provider that also limits concurrent calls.
 
 // SlotWorker is a SyncWorker that runs no more jobs of an account than the provider has slots.
 type SlotWorker struct {
@@ -19,7 +19,7 @@ type SlotWorker struct {
 	jobSlots *bucket.Rule
 }
 
-func newSlotWorker(node bucket.Limiter) *SlotWorker {
+func NewSlotWorker(node bucket.Limiter) *SlotWorker {
 	transport := newTransport(node)
 	transport.Concurrent = bucket.MustRule("provider calls", "10 concurrent")
 	// Jobs need a rule with another name. Otherwise they would hold the slots that their calls wait for.

@@ -1,18 +1,14 @@
 //go:build unix
 
-package main
+package examples
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,20 +17,9 @@ import (
 	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
-const password = "9f3c1b7e5a2d48c6b0e7f19a3d5c8b24"
-
-// TestMain runs the program itself in the processes that start starts.
-func TestMain(m *testing.M) {
-	if os.Getenv("PRODUCTION") != "" {
-		main()
-		return
-	}
-	os.Exit(m.Run())
-}
-
 // A request that is running at SIGTERM gets its answer.
 func TestStopDrainsTheServer(t *testing.T) {
-	r := start(t)
+	r := start(t, "production", nil)
 	r.awaitReady(t)
 	conn, err := net.Dial("tcp", r.listen)
 	if err != nil {
@@ -64,17 +49,28 @@ func TestStopDrainsTheServer(t *testing.T) {
 }
 
 func TestOnlyOperatorsSeeTheirPages(t *testing.T) {
-	r := start(t)
-	r.awaitReady(t)
-	for url, want := range map[string]int{
-		"ann:" + password + "@" + r.ops + "/admin/": http.StatusOK,
-		r.ops + "/admin/":     http.StatusUnauthorized,
-		r.ops + "/metrics":    http.StatusOK,
-		r.listen + "/admin/":  http.StatusNotFound,
-		r.listen + "/metrics": http.StatusNotFound,
-	} {
-		if response, err := get(url); err != nil || response.StatusCode != want {
-			t.Errorf("GET %s = %v, %v; want status %d", url, response, err, want)
+	for _, name := range []string{"production", "quotas"} {
+		r := start(t, name, nil)
+		r.awaitReady(t)
+		for url, wantServed := range map[string]bool{
+			r.admin():         true,
+			r.ops + "/admin/": false,
+			strings.Replace(r.admin(), r.ops, r.listen, 1): false,
+			r.listen + "/metrics":                          false,
+		} {
+			if response, err := get(url); err != nil || (response.StatusCode == http.StatusOK) != wantServed {
+				t.Errorf("%s: GET %s = %v, %v; want status 200: %t", name, url, response, err, wantServed)
+			}
+		}
+	}
+}
+
+func TestNoPasswordMeansNoAdminPage(t *testing.T) {
+	for _, name := range []string{"production", "quotas"} {
+		r := start(t, name, []string{"ADMIN_PASSWORD="})
+		r.awaitReady(t)
+		if response, err := get(r.admin()); err != nil || response.StatusCode != http.StatusNotFound {
+			t.Errorf("%s: GET /admin/ = %v, %v; want status 404", name, response, err)
 		}
 	}
 }
@@ -85,9 +81,11 @@ func TestTakenPortEndsTheProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	p := program.Start(t, command(program.FreeAddress(t), taken.Addr().String()))
-	if err := p.Wait(); err == nil || !strings.Contains(p.Stderr.String(), taken.Addr().String()) {
-		t.Errorf("the program ended with %v, want an error that names the address", err)
+	for _, name := range []string{"production", "quotas"} {
+		p := program.Start(t, command(t, name, nil, "-listen", "127.0.0.1:0", "-ops", taken.Addr().String()))
+		if err := p.Wait(); !p.Ended() || err == nil || !strings.Contains(p.Stderr.String(), taken.Addr().String()) {
+			t.Errorf("%s ended with %v, want an error that names the address", name, err)
+		}
 	}
 }
 
@@ -96,8 +94,7 @@ func TestTakenPortEndsTheProgram(t *testing.T) {
 func TestDeployAndCrash(t *testing.T) {
 	binds := program.FreeAddresses(t, 6)
 	join := func(bind string) *replica {
-		// The long timeout keeps the failure policy out of the test on a busy machine.
-		return start(t, "SHOAL_BIND="+bind, "SHOAL_SEEDS="+strings.Join(binds, ","), "SHOAL_REQUEST_TIMEOUT=2s")
+		return start(t, "production", []string{"SHOAL_BIND=" + bind, "SHOAL_SEEDS=" + strings.Join(binds, ","), "SHOAL_REQUEST_TIMEOUT=2s"})
 	}
 	b := &balancer{t: t, replicas: []*replica{join(binds[0]), join(binds[1]), join(binds[2])}}
 	program.Await(t, b.checkCluster)
@@ -129,44 +126,6 @@ func TestDeployAndCrash(t *testing.T) {
 	b.replicas = b.replicas[1:]
 	b.sendUntil(b.checkCluster)
 	b.wantLost("the deploy and the crash", recent)
-}
-
-// A replica is a process that runs the program.
-type replica struct {
-	*program.Process
-	listen, ops string
-}
-
-func command(listen, ops string, env ...string) *exec.Cmd {
-	cmd := exec.Command(os.Args[0], "-listen", listen, "-ops", ops)
-	cmd.Env = slices.Concat(os.Environ(), env, []string{"PRODUCTION=1", "ADMIN_PASSWORD=" + password})
-	return cmd
-}
-
-func start(t *testing.T, env ...string) *replica {
-	addresses := program.FreeAddresses(t, 2)
-	return &replica{program.Start(t, command(addresses[0], addresses[1], env...)), addresses[0], addresses[1]}
-}
-
-func (r *replica) awaitReady(t *testing.T) {
-	t.Helper()
-	program.Await(t, r.checkReady)
-	program.AwaitPort(t, r.ops)
-}
-
-func (r *replica) checkReady() error {
-	response, err := get(r.listen + "/readyz")
-	if err == nil && response.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s/readyz = %s", r.listen, response.Status)
-	}
-	return err
-}
-
-func (r *replica) checkEnded() error {
-	if !r.Ended() {
-		return errors.New("the replica still runs")
-	}
-	return nil
 }
 
 const (
@@ -252,27 +211,4 @@ func (b *balancer) wantLost(faults string, most int) {
 		return nil
 	})
 	b.t.Logf("%s lost %d of %d charges", faults, lost, b.served)
-}
-
-type response struct {
-	*http.Response
-	body string
-}
-
-// get sends a request to a URL without a scheme. header is a name and a value, or empty.
-func get(url string, header ...string) (response, error) {
-	request, err := http.NewRequest("GET", "http://"+url, nil)
-	if err != nil {
-		return response{}, err
-	}
-	if len(header) > 0 {
-		request.Header.Set(header[0], header[1])
-	}
-	r, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return response{}, err
-	}
-	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	return response{r, string(body)}, err
 }
