@@ -66,6 +66,32 @@ func TestSetHeadersOfADecisionWithoutNumbers(t *testing.T) {
 	}
 }
 
+// The X fields show a denial, or else the limit with the fewest tokens, and in a tie the later reset.
+func TestXFieldsOfTwoDecisions(t *testing.T) {
+	limit := bucket.Limit{Count: 10, Per: time.Minute}
+	x := httpmw.XRateLimit()
+	x.Delta = true
+	for _, c := range []struct {
+		second bucket.Decision
+		want   string
+	}{
+		{bucket.Decision{Allowed: true, Remaining: 2, ResetAfter: 10e9}, "2 10"},
+		{bucket.Decision{Allowed: true, Remaining: 3, ResetAfter: 10e9}, "3 30"},
+		{bucket.Decision{Allowed: true, Remaining: 3, ResetAfter: 50e9}, "3 50"},
+		{bucket.Decision{Allowed: true, Remaining: 4, ResetAfter: 50e9}, "3 30"},
+		{bucket.Decision{Remaining: 4, RetryAfter: 5e9, ResetAfter: 10e9}, "4 10"},
+	} {
+		h := http.Header{}
+		for _, d := range []bucket.Decision{{Allowed: true, Remaining: 3, ResetAfter: 30e9}, c.second} {
+			d.Limit = limit
+			httpmw.Responses{X: x}.SetHeaders(h, newRule(t, limit), d)
+		}
+		if got := h.Get(x.Remaining) + " " + h.Get(x.Reset); got != c.want {
+			t.Errorf("after %+v, Remaining and Reset are %s; want %s", c.second, got, c.want)
+		}
+	}
+}
+
 // item is a string with integer parameters.
 type item struct {
 	value  string
