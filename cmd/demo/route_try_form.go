@@ -60,6 +60,9 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 // one key use different buckets.
 func parseTryRule(text string) (*bucket.Rule, error) {
 	const prefix = "/try"
+	if strings.TrimSpace(text) == "" {
+		return nil, errors.New("the request has none; add one, as in /try?limit=10/minute")
+	}
 	r, err := bucket.ParseRule(prefix, text)
 	if err != nil {
 		return nil, errors.New(strings.ReplaceAll(err.Error(), `bucket: rule "`+prefix+`": `, ""))

@@ -134,8 +134,8 @@ func TestTryParameters(t *testing.T) {
 	_, h := newStandalone(t)
 	long := strings.TrimSuffix(strings.Repeat("1000000/hour;", 9), ";")
 	for _, tt := range []struct{ query, want string }{
-		{"", "limit: "},
-		{"limit=", "limit: "},
+		{"", "limit: the request has none; add one"},
+		{"limit=+", "limit: the request has none; add one"},
 		{"limit=ten/minute", `expected a count, as in 10/minute, not \"ten`},
 		{"limit=10/fortnight", "expected second, minute, hour, day, week, month or year"},
 		{"limit=10/minute&cost=x", `cost: \"x\"`},

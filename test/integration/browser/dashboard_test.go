@@ -71,7 +71,7 @@ func TestDashboard(t *testing.T) {
 	p.picture("split")
 	p.click("#split")
 	p.waitForEvent("all replicas share the limit again")
-	p.waitFor(`/the cluster has counted|no sum to show/.test(document.getElementById("splitNews").textContent)`)
+	p.waitFor(`/(the cluster has counted|no sum to show).* \(\d\ss ago\)$/.test(document.getElementById("splitNews").textContent)`)
 	p.checkGuarantee("after a split")
 	p.click("#again")
 	p.waitFor(figure("allowed") + ` < 2000`)
@@ -182,8 +182,9 @@ func (p page) checkPhone(picture string) {
 		if (document.documentElement.scrollWidth > innerWidth) faults.push("the page is too wide");
 		if (new Set(all("nav a").map(a => a.offsetTop)).size > 1) faults.push("the links wrap");
 		if (all("#events").some(log => log.children[5].offsetTop > log.offsetTop + log.clientHeight)) faults.push("the log is too short");
-		for (const text of all("code").flatMap(code => [...code.childNodes])) {
-			for (const word of text.textContent.matchAll(/\w+/g)) {
+		for (const text of all("main *").flatMap(e => [...e.childNodes]).filter(node => node instanceof Text)) {
+			const unbreakable = text.parentElement.matches("code") ? /\w+/g : /\d\s(%|(ms|s|min)\b)/g;
+			for (const word of text.textContent.matchAll(unbreakable)) {
 				const range = new Range();
 				range.setStart(text, word.index);
 				range.setEnd(text, word.index + word[0].length);

@@ -18,7 +18,7 @@ import (
 // while the page is open.
 func TestDashboardOnAPhone(t *testing.T) {
 	demo := program.Start(t, exec.Command(program.BuildDemo(t), "-listen", "127.0.0.1:0"))
-	p := openDashboard(t, demo.Printed(`dashboard +(http://\S+)\s`), 390, 844, "light")
+	p := openDashboard(t, demo.Printed(`dashboard +(http://\S+)\s`), 320, 844, "light")
 	p.waitForReplicas(3)
 
 	p.doubleClick("#split", "End the split")
@@ -27,16 +27,18 @@ func TestDashboardOnAPhone(t *testing.T) {
 	p.waitFor(figure("allowed") + ` === 1000 && ` + figure("over") + ` === 500`)
 	p.waitForText("#chartTitle", "Requests in the last minute")
 	p.checkGuarantee("with a doubled window")
-	p.picture("phone-split")
+	p.checkPhone("phone-split")
 
 	p.click(`[aria-label="Kill replica-3"]`)
 	p.waitForText("#replicas .killed .state", "side B, killed")
+	p.waitForText("#replicas .killed .share", "no other replica runs on its side")
 	p.waitForText("#split", "End the split")
 	p.click("#split")
 	p.waitForEvent("all replicas share the limit again")
 	p.click("#add")
 	p.waitForEvent("replica-4 has joined")
 	p.waitForText("#replicas .killed h3", "replica-3")
+	p.waitForText("#replicas .killed .share", "the others decide for its keys")
 	if log := p.text("#events"); strings.Count(log, "network split") != 1 || strings.Count(log, "split ended") != 1 {
 		t.Errorf("want one split in the log:\n%s", log)
 	}

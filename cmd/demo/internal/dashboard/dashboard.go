@@ -97,7 +97,7 @@ type Dashboard struct {
 	chart    chart
 
 	endSplitQuota func() // stops following the latest splitQuota
-	splitNews     string // the last line that a splitQuota has told
+	splitNews     event  // the last line that a splitQuota has told
 }
 
 // New returns a Dashboard that polls c until Close is called.
@@ -173,5 +173,5 @@ func (d *Dashboard) poll(commands ...line) {
 	if o.hasLostCopiesSince(last) {
 		t.overshootBound.recordLostCopies()
 	}
-	t.overshootBound.observe(now, t.allowed.Load(), o.unity())
+	t.overshootBound.observe(now, t.allowed.Load(), o.unityOfRunning())
 }

@@ -338,6 +338,27 @@ func TestDoubledWindowIsOver(t *testing.T) {
 	}
 }
 
+// While one side of a split has no replica, no two replicas decide for the same user.
+func TestSplitWithAnEmptySide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 2)
+		both := c.replicas
+		d := New(c)
+		defer d.Close()
+		post(d, "/api/split", "", nil)
+		for _, step := range []struct {
+			replicas []Replica
+			want     string
+		}{{both, "for 5."}, {both[:1], "for 5."}, {both, "for 10."}} {
+			c.setReplicas(step.replicas)
+			time.Sleep(5*time.Second + 250*time.Millisecond)
+			if got := d.shown().Load.Reasons; !strings.Contains(strings.Join(got, " "), step.want) {
+				t.Errorf("reasons after 5 s with %d replicas = %q, want %q", len(step.replicas), got, step.want)
+			}
+		}
+	})
+}
+
 // "Count again" refills no bucket, so a fresh burst after it is over the limit.
 func TestCountAgainGrantsNoBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -50,6 +50,9 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	if f.Rate < 1 || f.Rate > loadtest.MaxRate {
 		return l, b, invalid("rate", "Enter from 1 to %d requests per second.", loadtest.MaxRate)
 	}
+	if strings.TrimSpace(f.Limit) == "" {
+		return l, b, invalid("limit", "Enter a limit. %s", limitExamples)
+	}
 	limits, err := bucket.ParseLimits(f.Limit)
 	switch {
 	case err != nil:

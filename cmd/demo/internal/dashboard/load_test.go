@@ -103,6 +103,8 @@ func TestLoadForm(t *testing.T) {
 		{loadForm{Users: 5, Rate: 0, Limit: "1/second"}, "rate", "Enter from 1 to"},
 		{loadForm{Users: -1, Rate: 1, Limit: "1/second"}, "users", "1 to 1000 users"},
 		{loadForm{Users: 1001, Rate: 1, Limit: "1/second"}, "users", "1 to 1000 users"},
+		{loadForm{Users: 1, Rate: 1, Limit: ""}, "limit", "Enter a limit. Try"},
+		{loadForm{Users: 1, Rate: 1, Limit: " \t"}, "limit", "Enter a limit. Try"},
 		{loadForm{Users: 1, Rate: 1, Limit: "ten"}, "limit", `"ten" isn't a limit: expected a count`},
 		{loadForm{Users: 1, Rate: 1, Limit: "50/second; slack 10"}, "limit", "For slack, use its switch"},
 		{loadForm{Users: 1, Rate: 1, Limit: "2000/hour log"}, "limit", "at most 1024 tokens"},

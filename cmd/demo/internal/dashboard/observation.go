@@ -91,6 +91,15 @@ func (o observation) unity() unity {
 	return settled
 }
 
+// unityOfRunning is like unity, but ignores a split that has no replica on one side, because such a
+// split separates nobody.
+func (o observation) unityOfRunning() unity {
+	if o.emptySide() != "" {
+		o.sides = nil
+	}
+	return o.unity()
+}
+
 // group is some replicas that the network connects.
 type group []replicaState
 

@@ -180,7 +180,7 @@ func (q *splitQuota) end(text string) {
 // show adds a line to the log, and shows it beside the replicas. mu is held.
 func (q *splitQuota) show(l line) {
 	q.events.add(q.now(), l.kind, l.text)
-	q.splitNews = l.text
+	q.splitNews = q.events[len(q.events)-1]
 }
 
 func (g group) anyReady() (_ replicaState, ok bool) {

@@ -15,8 +15,8 @@ type update struct {
 	Replicas []replicaStatus `json:"replicas"`
 	Load     loadStatus      `json:"load"`
 
-	SidesDecideAlone bool   `json:"sidesDecideAlone"` // each side of a split has an owner for every key
-	SplitNews        string `json:"splitNews"`        // what has become of the quota of the latest split
+	SidesDecideAlone bool  `json:"sidesDecideAlone"`   // each side of a split has an owner for every key
+	SplitNews        event `json:"splitNews,omitzero"` // what has become of the quota of the latest split
 }
 
 type replicaStatus struct {

@@ -6,6 +6,7 @@ import {sum} from "./series.js";
 
 const right = 10, above = 34, below = 24; // pixels around the chart; its labels decide about the left
 const labelWidth = 80; // pixels for a label of the time axis
+const tooth = 6; // pixels for one stroke of the zigzag line where the chart is cut off
 
 // roundUp returns a round number that is at least n.
 function roundUp(n) {
@@ -58,10 +59,11 @@ export class Chart {
     draw.rect(left, 0, width - left - right, height - below);
     draw.clip();
     this.drawAreas(draw, points, heights, x, y);
+    this.drawCut(draw, points, heights, x, left, width - right);
     this.drawMarks(draw, x, width - right, height);
     this.drawLimit(draw, points, heights, x, y);
     draw.restore();
-    this.drawLabels(draw, heights, y, Math.max(left, x(points[0].t)), width - right); // on a phone they may cover the axis
+    this.drawLabels(draw, visible, y, Math.max(left, x(points[0].t)), width - right); // on a phone they may cover the axis
   }
 
   drawAxes(draw, {x, y, left, width, height, now, span, goal}) {
@@ -107,6 +109,27 @@ export class Chart {
     stack(heights.map(h => h.denied), variable("--muted"), .2);
   }
 
+  // isCutOff reports whether the requests of a point go beyond the top. A load that just fills the
+  // chart isn't cut off, although its rate varies a little.
+  isCutOff({allowed, denied}) { return sum(allowed) + denied > 1.1 * this.top; }
+
+  // drawCut draws a zigzag line along the top, wherever the denied requests go beyond it.
+  drawCut(draw, points, heights, x, begin, end) {
+    draw.save();
+    draw.beginPath();
+    for (let i = 1; i < points.length; i++) {
+      const from = Math.round(x(points[i - 1].t)), to = Math.round(x(points[i].t));
+      if (this.isCutOff(heights[i])) draw.rect(from, above - tooth, to - from, 2 * tooth);
+    }
+    draw.clip();
+    draw.beginPath();
+    for (let i = 0; begin + (i - 1) * tooth < end; i++) draw.lineTo(begin + i * tooth, above + (i % 2 ? tooth : -tooth) / 2);
+    draw.strokeStyle = variable("--muted");
+    draw.lineWidth = 1.5;
+    draw.stroke();
+    draw.restore();
+  }
+
   // drawMarks draws the events. The texts have two rows. A text without room is left out, so the
   // newest comes first. The texts are drawn last, and hide the lines behind them.
   drawMarks(draw, x, edge, height) {
@@ -146,7 +169,14 @@ export class Chart {
     draw.stroke();
   }
 
+  // drawLabels draws the texts inside the chart. heights are those of the visible points.
   drawLabels(draw, heights, y, begin, end) {
+    if (this.isCutOff(heights.at(-1))) {
+      draw.fillStyle = variable("--text");
+      draw.textAlign = "right";
+      draw.textBaseline = "top";
+      draw.fillText("↑ more denied than fit here", end - 6, above + tooth + 2);
+    }
     const {addsUp, savedTokens, perSecond, queues} = this.series.load, burst = queues ? "queues filling" : "first burst";
     const hasBurst = ({most}) => !addsUp && savedTokens > 0 && most > 1.02 * perSecond;
     const isInBurst = hasBurst(heights.at(-1));

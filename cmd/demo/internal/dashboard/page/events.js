@@ -1,5 +1,7 @@
 // The list of events, with the newest at the top.
 
+import {setText} from "./palette.js";
+
 const list = document.getElementById("events");
 const most = 60;
 let last = 0; // id
@@ -14,7 +16,7 @@ export function add(events) {
     li.innerHTML = "<time></time><span></span>";
     const s = Math.floor(e.t / 1000);
     li.firstChild.textContent = `${Math.floor(s / 60)}:${String(s % 60).padStart(2, "0")}`;
-    li.lastChild.textContent = e.text;
+    setText(li.lastChild, e.text);
     list.prepend(li);
   }
   while (list.children.length > most) list.lastChild.remove();

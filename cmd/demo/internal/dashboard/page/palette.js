@@ -28,9 +28,11 @@ export function prepare(canvas) {
   return {draw, width, height};
 }
 
-// setText changes a text only if the new text differs, so that screen readers don't repeat it.
+// setText changes a text only if the new text differs, so that screen readers don't repeat it. It
+// keeps each number on one line with its unit.
 export function setText(element, text) {
-  if (element.textContent !== String(text)) element.textContent = text;
+  text = String(text).replace(/(\d) (?=%|(ms|s|min)\b)/g, "$1\u00a0");
+  if (element.textContent !== text) element.textContent = text;
 }
 
 export const format = n => n.toLocaleString("en", {maximumFractionDigits: n < 10 && n % 1 ? 1 : 0});

@@ -5,6 +5,7 @@ import {color, setText} from "./palette.js";
 
 const $ = id => document.getElementById(id);
 const cards = new Map(); // by name
+const newsTTL = 60; // seconds for which the outcome of a split stays, as on the chart; the log keeps it
 
 export const runs = r => r.state === "ready" || r.state === "joining";
 export const hasEnded = r => r.state === "stopped" || r.state === "killed";
@@ -32,14 +33,24 @@ function newCard(r) {
 }
 
 // describe returns the two lines of a card.
-function describe(r, series) {
+function describe(r, replicas, series) {
   if (r.state === "unknown") return ["–", "the demo isn't responding"];
-  if (hasEnded(r)) return ["not running", "the others decide for its keys"];
+  const hasPeer = replicas.some(other => runs(other) && other.side === r.side);
+  const standIn = hasPeer ? "the others decide for its keys" : "no other replica runs on its side";
+  if (hasEnded(r)) return ["not running", standIn];
   const allowed = series.amount(series.last().allowed[r.number] ?? 0, "allowed");
-  return [allowed, r.state === "frozen" ? "the others decide for its keys" : `owns ${Math.round(r.share * 100)} % of all possible keys`];
+  return [allowed, r.state === "frozen" ? standIn : `owns ${Math.round(r.share * 100)} % of all possible keys`];
 }
 
-export function show({replicas, unity, splitNews}, series) {
+// describeSplit returns the latest line about a split with its age, or "" if the split is long over.
+function describeSplit(news, now, isSplit) {
+  if (!news) return "";
+  const age = Math.floor((now - news.t) / 1000);
+  if (!isSplit && age >= newsTTL) return "";
+  return `${news.text} (${age < 60 ? age + " s" : Math.floor(age / 60) + " min"} ago)`;
+}
+
+export function show({t, replicas, unity, splitNews}, series) {
   const split = unity === "split", living = replicas.filter(runs).length;
   for (const r of replicas) {
     if (!cards.has(r.name)) {
@@ -47,7 +58,7 @@ export function show({replicas, unity, splitNews}, series) {
       $("replicas").replaceChildren(...replicas.filter(r => cards.has(r.name)).map(r => cards.get(r.name).li));
     }
     const {li, part} = cards.get(r.name);
-    const ended = hasEnded(r), [allowed, share] = describe(r, series);
+    const ended = hasEnded(r), [allowed, share] = describe(r, replicas, series);
     li.className = r.state;
     setText(part(".state"), (split ? `side ${"AB"[r.side]}, ` : "") + r.state);
     setText(part(".allowed"), allowed);
@@ -57,7 +68,7 @@ export function show({replicas, unity, splitNews}, series) {
     part(".start").hidden = !ended;
     part(".stop").disabled = part(".freeze").disabled = part(".kill").disabled = !runs(r) || living < 2;
   }
-  setText($("splitNews"), splitNews);
+  setText($("splitNews"), describeSplit(splitNews, t, split));
   $("add").disabled = unity === "unknown";
   $("split").disabled = !split && living < 2;
   $("split").dataset.command = split ? "heal" : "split";

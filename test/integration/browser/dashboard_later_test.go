@@ -1,0 +1,76 @@
+//go:build programs
+
+package browser
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestDashboardLater gives the page's scripts the data of several minutes, instead of waiting for it.
+func TestDashboardLater(t *testing.T) {
+	p := openDashboard(t, startDemo(t), 1280, 900, "light")
+	t.Run("labels of the chart", func(t *testing.T) { testChartLabels(page{t, p.ctx}) })
+	t.Run("news of a split", func(t *testing.T) { testSplitNews(page{t, p.ctx}) })
+}
+
+// chartTexts is a function that returns the texts on a chart after some seconds of a load. The limit
+// allows 500 requests per second and a burst of 500, and the users send a certain rate.
+const chartTexts = `async (seconds, rate, queues) => {
+	const {Series} = await import("./series.js"), {Chart} = await import("./chart.js"), series = new Series();
+	series.load = {perSecond: 500, savedTokens: 100, queues};
+	for (let t = 200; t <= seconds * 1000; t += 200) {
+		const sent = rate * t / 1000, most = Math.min(sent, 500 + t / 2);
+		series.add({t, began: 0, allowed: {1: most}, denied: sent - most, most});
+	}
+	const canvas = document.body.appendChild(document.createElement("canvas")), texts = [];
+	canvas.style.cssText = "width: 600px; height: 300px";
+	canvas.getContext("2d").fillText = text => texts.push(text);
+	new Chart(canvas, series).draw();
+	canvas.remove();
+	return texts;
+}`
+
+func testChartLabels(p page) {
+	const limit, cut = "limit 500/s", "↑ more denied than fit here"
+	for _, tt := range []struct {
+		seconds, rate int
+		queues        bool
+		want          []string
+	}{
+		{3, 600, false, []string{limit + " + first burst"}},
+		{30, 600, false, []string{"first burst", limit}},
+		{30, 600, true, []string{"queues filling", limit}},
+		{90, 600, false, []string{limit}},
+		{90, 600, true, []string{limit}},
+		{90, 1250, false, []string{limit}}, // the chart ends at 1,200
+		{90, 5000, false, []string{cut, limit}},
+	} {
+		texts := evaluate[[]string](p, fmt.Sprintf("(%s)(%d, %d, %t)", chartTexts, tt.seconds, tt.rate, tt.queues))
+		isOnAxis := func(text string) bool { return text == "now" || strings.ContainsAny(text[:1], "0123456789") }
+		if got := slices.DeleteFunc(texts, isOnAxis); !slices.Equal(got, tt.want) {
+			p.t.Errorf("labels after %d s at %d/s = %q, want %q", tt.seconds, tt.rate, got, tt.want)
+		}
+	}
+}
+
+func testSplitNews(p page) {
+	for _, tt := range []struct {
+		seconds     int
+		unity, want string
+	}{
+		{12, "settled", "news (12\u00a0s ago)"},
+		{60, "settled", ""},
+		{150, "split", "news (2\u00a0min ago)"},
+	} {
+		got := evaluate[string](p, fmt.Sprintf(`import("./replicas.js").then(({show}) => {
+			show({t: 5000 + %d * 1000, unity: %q, replicas: [], splitNews: {t: 5000, text: "news"}});
+			return document.getElementById("splitNews").textContent;
+		})`, tt.seconds, tt.unity))
+		if got != tt.want {
+			p.t.Errorf("news after %d s in a %s cluster = %q, want %q", tt.seconds, tt.unity, got, tt.want)
+		}
+	}
+}
