@@ -8,12 +8,18 @@ import (
 	"os"
 	"testing"
 	"time"
-
-	"github.com/shoal-dev/shoal/internal/testutil/setup"
 )
 
 // shortly is how long a test waits for bytes that must not arrive.
 const shortly = 30 * time.Millisecond
+
+// must is setup.Must, whose package would link gRPC into this test.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // connect returns a network with a connection from host a to host b.
 func connect(t *testing.T) (n *Net, a, b *Host, dialed, accepted net.Conn) {
@@ -21,12 +27,12 @@ func connect(t *testing.T) (n *Net, a, b *Host, dialed, accepted net.Conn) {
 	n = New(0)
 	a, b = n.Host("a", ""), n.Host("b", "")
 	l, err := b.listen("127.0.0.1:0")
-	setup.Must(t, err)
+	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	dialed, err = a.Dial(t.Context(), l.Addr().String())
-	setup.Must(t, err)
+	must(t, err)
 	accepted, err = l.Accept()
-	setup.Must(t, err)
+	must(t, err)
 	t.Cleanup(func() { _ = dialed.Close(); _ = accepted.Close() })
 	return n, a, b, dialed, accepted
 }
@@ -34,7 +40,7 @@ func connect(t *testing.T) (n *Net, a, b *Host, dialed, accepted net.Conn) {
 func write(t *testing.T, c net.Conn, text string) {
 	t.Helper()
 	_, err := c.Write([]byte(text))
-	setup.Must(t, err)
+	must(t, err)
 }
 
 func wantRead(t *testing.T, c net.Conn, want string) {
@@ -52,11 +58,11 @@ func TestBytesArriveAfterSplit(t *testing.T) {
 	n.Split(map[string]int{"b": 1})
 	write(t, a, "meanwhile")
 	for _, end := range []net.Conn{a, b} {
-		setup.Must(t, end.SetReadDeadline(time.Now().Add(shortly)))
+		must(t, end.SetReadDeadline(time.Now().Add(shortly)))
 		if n, err := end.Read(make([]byte, 9)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("Read() during the split = %d, %v; want 0 and a timeout", n, err)
 		}
-		setup.Must(t, end.SetReadDeadline(time.Time{}))
+		must(t, end.SetReadDeadline(time.Time{}))
 	}
 	read := make(chan string)
 	go func() {
@@ -74,13 +80,13 @@ func TestBytesArriveAfterSplit(t *testing.T) {
 func TestCloseArrivesAfterSplit(t *testing.T) {
 	n, _, _, a, b := connect(t)
 	n.Split(map[string]int{"b": 1})
-	setup.Must(t, a.Close())
-	setup.Must(t, b.SetReadDeadline(time.Now().Add(shortly)))
+	must(t, a.Close())
+	must(t, b.SetReadDeadline(time.Now().Add(shortly)))
 	if _, err := b.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("during the split: %v", err)
 	}
 	n.Heal()
-	setup.Must(t, b.SetReadDeadline(time.Time{}))
+	must(t, b.SetReadDeadline(time.Time{}))
 	if _, err := b.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("Read() after the split = %v, want io.EOF", err)
 	}
@@ -89,7 +95,7 @@ func TestCloseArrivesAfterSplit(t *testing.T) {
 func TestDialWaitsForEndOfSplit(t *testing.T) {
 	n, a, b, _, _ := connect(t)
 	l, err := b.listen("127.0.0.1:0")
-	setup.Must(t, err)
+	must(t, err)
 	defer l.Close()
 	n.Split(map[string]int{"b": 1})
 	if side := n.Sides()["b"]; side != 1 {
@@ -109,13 +115,13 @@ func TestDialWaitsForEndOfSplit(t *testing.T) {
 		done <- err
 	}()
 	n.Heal()
-	setup.Must(t, <-done)
+	must(t, <-done)
 }
 
 func TestKill(t *testing.T) {
 	n, a, b, atA, atB := connect(t)
 	l, err := b.listen("127.0.0.1:0")
-	setup.Must(t, err)
+	must(t, err)
 	n.Split(map[string]int{"b": 1})
 	reading := make(chan error)
 	go func() { _, err := atB.Read(make([]byte, 1)); reading <- err }()
@@ -133,7 +139,7 @@ func TestKill(t *testing.T) {
 		t.Errorf("Close(socket of the killed host) = %v, want net.ErrClosed", err)
 	}
 	living, err := a.listen("127.0.0.1:0")
-	setup.Must(t, err)
+	must(t, err)
 	defer living.Close()
 	if _, err := b.Dial(t.Context(), living.Addr().String()); err == nil {
 		t.Error("the killed host dials")
@@ -153,7 +159,7 @@ func TestPackets(t *testing.T) {
 	n := New(0)
 	open := func(host string) (net.Listener, net.PacketConn) {
 		l, p, err := n.Host(host, "").Open("127.0.0.1:0")
-		setup.Must(t, err)
+		must(t, err)
 		t.Cleanup(func() { _ = l.Close(); _ = p.Close() })
 		if l.Addr().(*net.TCPAddr).Port != p.LocalAddr().(*net.UDPAddr).Port {
 			t.Errorf("TCP has %v, UDP has %v", l.Addr(), p.LocalAddr())
@@ -164,7 +170,7 @@ func TestPackets(t *testing.T) {
 	_, b := open("b")
 	send := func(text string) {
 		_, err := a.WriteTo([]byte(text), b.LocalAddr())
-		setup.Must(t, err)
+		must(t, err)
 	}
 	receive := func(want string) {
 		buffer := make([]byte, 100)
@@ -193,17 +199,17 @@ func TestPackets(t *testing.T) {
 func TestBytesBetweenZonesAreLate(t *testing.T) {
 	n := New(2 * shortly)
 	l, err := n.Host("b", "east").listen("127.0.0.1:0")
-	setup.Must(t, err)
+	must(t, err)
 	defer l.Close()
 	a, err := n.Host("a", "west").Dial(t.Context(), l.Addr().String())
-	setup.Must(t, err)
+	must(t, err)
 	b, err := l.Accept()
-	setup.Must(t, err)
+	must(t, err)
 	defer b.Close()
 	sent := time.Now()
 	write(t, a, "first, ")
 	write(t, a, "last")
-	setup.Must(t, a.Close())
+	must(t, a.Close())
 	if got, err := io.ReadAll(b); string(got) != "first, last" || err != nil || time.Since(sent) < shortly {
 		t.Errorf("ReadAll() = %q, %v after %v; want both writes after at least %v", got, err, time.Since(sent), shortly)
 	}
@@ -217,15 +223,15 @@ func TestFrozenHostKeepsConnectionsOpen(t *testing.T) {
 		_ = accepted.Close()
 	}()
 	another, err := a.Dial(t.Context(), dialed.RemoteAddr().String())
-	setup.Must(t, err)
+	must(t, err)
 	defer another.Close()
 	for _, c := range []net.Conn{dialed, another} {
-		setup.Must(t, c.SetReadDeadline(time.Now().Add(shortly)))
+		must(t, c.SetReadDeadline(time.Now().Add(shortly)))
 		if n, err := c.Read(make([]byte, 9)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("Read() during the freeze = %d, %v; want 0 and a timeout", n, err)
 		}
 	}
 	b.Thaw()
-	setup.Must(t, dialed.SetReadDeadline(time.Time{}))
+	must(t, dialed.SetReadDeadline(time.Time{}))
 	wantRead(t, dialed, "late")
 }
