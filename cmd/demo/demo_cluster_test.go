@@ -4,6 +4,8 @@ import (
 	"maps"
 	"strings"
 	"testing"
+
+	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // numbers returns the numbers of the replicas, such as "1 2 (3)". Replica 3 is being stopped.
@@ -17,6 +19,14 @@ func (d *demo) numbers() string {
 		numbers = append(numbers, number)
 	}
 	return strings.Join(numbers, " ")
+}
+
+// Replicas remember the ports of lost members, and another demo may get such a port.
+func TestEachDemoIsItsOwnCluster(t *testing.T) {
+	size.Long(t)
+	if a, b := newDemo(t), newDemo(t); a.clusterName == b.clusterName {
+		t.Errorf("two demos have the cluster name %q", a.clusterName)
+	}
 }
 
 // While replicas start, leave, crash and are split, every client gets an answer.

@@ -30,14 +30,9 @@ const longTimeout = 10 * time.Second
 // newDemo starts three replicas and a load balancer, and waits until they are ready.
 func newDemo(t *testing.T) *demo {
 	t.Helper()
-	return newDemoWithTimeout(t, longTimeout)
-}
-
-func newDemoWithTimeout(t *testing.T, requestTimeout time.Duration) *demo {
-	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	d, err := startDemo(ctx, demoConfig{replicas: 3, listen: "127.0.0.1:0", requestTimeout: requestTimeout, log: slog.New(slog.DiscardHandler)})
+	d, err := startDemo(ctx, demoConfig{replicas: 3, listen: "127.0.0.1:0", requestTimeout: longTimeout, log: slog.New(slog.DiscardHandler)})
 	setup.Must(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)

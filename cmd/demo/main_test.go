@@ -4,18 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"net"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/shoal-dev/shoal/internal/testutil/leak"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
-	"github.com/shoal-dev/shoal/internal/testutil/size"
 )
 
 // output has the text that a program has written so far.
@@ -34,143 +29,6 @@ func (o *output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.String()
-}
-
-// process is a run of the program in this process.
-type process struct {
-	t              *testing.T
-	stdout, stderr output
-	interrupt      context.CancelFunc
-	exit           chan int
-}
-
-func startProcess(t *testing.T, args ...string) *process {
-	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{t: t, interrupt: cancel, exit: make(chan int, 1)}
-	go func() { p.exit <- run(ctx, args, &p.stdout, &p.stderr) }()
-	return p
-}
-
-// waitFor waits until the output matches a pattern, and returns the submatches.
-func (p *process) waitFor(pattern string) (match []string) {
-	p.t.Helper()
-	re := regexp.MustCompile(pattern)
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	err := pollUntil(ctx, func() bool { match = re.FindStringSubmatch(p.stdout.String()); return match != nil })
-	if err != nil {
-		p.t.Fatalf("no %s in %q; %q", pattern, p.stdout.String(), p.stderr.String())
-	}
-	return match
-}
-
-// stop interrupts the program. The exit code must be 0.
-func (p *process) stop() {
-	p.t.Helper()
-	p.interrupt()
-	select {
-	case code := <-p.exit:
-		if code != 0 {
-			p.t.Errorf("exit code = %d, want 0; stderr: %s", code, p.stderr.String())
-		}
-	case <-time.After(waitTimeout):
-		p.t.Errorf("the program runs on")
-	}
-}
-
-// reachesOwners reports whether a replica gets decisions from the owners of 20 keys.
-func (c client) reachesOwners(url string) bool {
-	for key := range 20 {
-		a := c.get(fmt.Sprintf("%s/try?limit=1/second&key=%d&cost=0", url, key))
-		if a.status != 200 || !strings.Contains(a.body, `"degraded":false`) {
-			return false
-		}
-	}
-	return true
-}
-
-func TestRunDemo(t *testing.T) {
-	t.Parallel()
-	p := startProcess(t, "-listen", "127.0.0.1:0", "-replicas", "2")
-	front := p.waitFor(`load balancer +(http://\S+)`)[1]
-	p.waitFor(`replica-2 +http://.*gossip`)
-	curls := p.waitFor(`(?s)curl.*curl.*curl.*Ctrl-C`)[0]
-	if !strings.Contains(curls, strings.TrimPrefix(front, "http://")) {
-		t.Errorf("the curl lines have another address than %s:\n%s", front, curls)
-	}
-	c := newClient(t, "")
-	wantStatus(t, c.get(front+"/readyz"), 200)
-	wantStatus(t, c.get(p.waitFor(`dashboard +(http://\S+/_shoal/)`)[1]), 200)
-	wantStatus(t, c.get(front+"/_shoal/api/nothing"), 404)
-
-	load := startProcess(t, "load", "-target", front, "-rate", "200", "-keys", "3", "-limit", "20/second", "-duration", "300ms")
-	load.waitFor(`admitted over the limit: 0`)
-	load.stop()
-
-	idle := idleConnection(t, strings.TrimPrefix(front, "http://"))
-	p.stop()
-	if _, err := io.ReadAll(idle); err != nil {
-		t.Errorf("ReadAll(idle connection) = %v, want the balancer to close the connection", err)
-	}
-}
-
-// idleConnection returns a connection on which a server has answered one request.
-func idleConnection(t *testing.T, address string) net.Conn {
-	t.Helper()
-	conn, err := net.Dial("tcp", address)
-	setup.Must(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
-	fmt.Fprintf(conn, "GET /healthz HTTP/1.1\r\nHost: %s\r\n\r\n", address)
-	if _, err := conn.Read(make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
-	return conn
-}
-
-func TestDefaultPortIsTaken(t *testing.T) {
-	size.Long(t)
-	t.Parallel()
-	if taken, err := net.Listen("tcp", "127.0.0.1:8080"); err == nil { // or another program has it
-		defer taken.Close()
-	}
-	p := startProcess(t, "-replicas", "1")
-	defer p.stop()
-	wantStatus(t, newClient(t, "").get(p.waitFor(`dashboard +(http://\S+/_shoal/)`)[1]), 200)
-}
-
-// Two processes form a cluster if one of them has the gossip address of the other.
-func TestRunReplicas(t *testing.T) {
-	size.Long(t)
-	t.Parallel()
-	c := newClient(t, "")
-	const address = `replica \S+: (http://\S+), gossip (\S+)`
-	a := startProcess(t, "replica", "-name", "a", "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0", "-request-timeout", longTimeout.String())
-	first := a.waitFor(address)
-	b := startProcess(t, "replica", "-name", "b", "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0", "-request-timeout", longTimeout.String(),
-		"-seeds", first[2], "-trusted-proxies", "127.0.0.0/8,::1")
-	second := b.waitFor(address)
-	wantStatus(t, c.get(second[1]+"/healthz"), 200)
-	b.waitFor(`ready: 2 replicas, owns`)
-	eventually(t, "a and b agree", func() bool {
-		return c.get(first[1]+"/cluster").body == c.get(second[1]+"/cluster").body
-	})
-	eventually(t, "both reach all owners", func() bool {
-		return c.reachesOwners(first[1]) && c.reachesOwners(second[1])
-	})
-	wantStatus(t, c.get(first[1]+"/resource/test"), 200)
-	wantStatus(t, c.get(second[1]+"/resource/test"), 429)
-	// Only b trusts X-Forwarded-For from this address.
-	wantStatus(t, c.get(second[1]+"/resource/test", "X-Forwarded-For: 192.0.2.1"), 200)
-	wantStatus(t, c.get(first[1]+"/resource/test", "X-Forwarded-For: 192.0.2.2"), 429)
-
-	b.stop()
-	eventually(t, "a is the only member", func() bool {
-		var view clusterView
-		c.get(first[1]+"/cluster").json(t, &view)
-		return len(view.Members) == 1
-	})
-	a.stop()
 }
 
 // An error is one line on standard error, and an exit code.

@@ -4,10 +4,12 @@ package demo
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -78,6 +80,14 @@ func (r response) want(t *testing.T, status int, texts ...string) response {
 	return r
 }
 
+// decode reads the body as JSON.
+func (r response) decode(t *testing.T, v any) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(r.body), v); err != nil {
+		t.Fatalf("Unmarshal(%q): %v", r.body, err)
+	}
+}
+
 func (r response) wantHeader(t *testing.T, name, value string) {
 	t.Helper()
 	if got := r.header.Get(name); got != value {
@@ -129,6 +139,14 @@ func holdSlots(ctx context.Context, t *testing.T, url, user string) {
 			for ctx.Err() == nil && send(ctx, http.DefaultClient, "GET", url+"/slow?ms=10000&user="+user, "").status != 0 {
 			}
 		})
+	}
+}
+
+// interrupt ends a program as Ctrl-C does. The exit code must be 0.
+func interrupt(t *testing.T, p *program.Process) {
+	t.Helper()
+	if err := p.Stop(os.Interrupt); err != nil {
+		t.Errorf("Stop(SIGINT) = %v, want a clean exit\n%s", err, &p.Stderr)
 	}
 }
 

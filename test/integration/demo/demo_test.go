@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
 	"regexp"
 	"runtime"
@@ -37,9 +36,7 @@ func TestDemo(t *testing.T) {
 	t.Run("dashboard", func(t *testing.T) { testDashboard(t, demo.Printed(`dashboard +(http://\S+)\s`), front) })
 	t.Run("exit codes", func(t *testing.T) { testExitCodes(t, path, front) })
 
-	if err := demo.Stop(os.Interrupt); err != nil {
-		t.Errorf("Stop(SIGINT) = %v, want a clean exit", err)
-	}
+	interrupt(t, demo)
 	get(front+"/healthz").want(t, 0)
 }
 

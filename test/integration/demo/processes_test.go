@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -18,12 +19,45 @@ type replica struct {
 	url, gossip string
 }
 
-func startReplica(t *testing.T, path, name, seeds string) replica {
+func startReplica(t *testing.T, path, name, seeds string, flags ...string) replica {
 	t.Helper()
-	p := program.Start(t, exec.Command(path, "replica", "-name", name, "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0", "-seeds", seeds))
+	args := []string{"replica", "-name", name, "-http", "127.0.0.1:0", "-bind", "127.0.0.1:0", "-seeds", seeds}
+	p := program.Start(t, exec.Command(path, append(args, flags...)...))
 	r := replica{p, p.Printed(`(http://\S+),`), p.Printed(`gossip (\S+)\n`)}
 	program.Await(t, func() error { return get(r.url + "/readyz").is(200) })
 	return r
+}
+
+// reachesOwners reports whether the replica gets decisions from the owners of 20 keys.
+func (r replica) reachesOwners() bool {
+	for key := range 20 {
+		answer := get(fmt.Sprintf("%s/try?limit=1/second&key=%d&cost=0", r.url, key))
+		if answer.status != 200 || !strings.Contains(answer.body, `"degraded":false`) {
+			return false
+		}
+	}
+	return true
+}
+
+// Two processes form a cluster if one of them has the gossip address of the other.
+func TestRunReplicas(t *testing.T) {
+	const longTimeout = "-request-timeout=10s" // the owner decides even on a busy machine
+	path := program.BuildDemo(t)
+	a := startReplica(t, path, "a", "", longTimeout)
+	b := startReplica(t, path, "b", a.gossip, longTimeout, "-trusted-proxies", "127.0.0.0/8,::1")
+	get(b.url+"/healthz").want(t, 200)
+	b.Printed(`(ready: 2 replicas, owns)`)
+	program.AwaitTrue(t, "a and b to agree", func() bool { return get(a.url+"/cluster").body == get(b.url+"/cluster").body })
+	program.AwaitTrue(t, "both to reach all owners", func() bool { return a.reachesOwners() && b.reachesOwners() })
+	get(a.url+"/resource/test").want(t, 200)
+	get(b.url+"/resource/test").want(t, 429)
+	// Only b trusts X-Forwarded-For from this address.
+	get(b.url+"/resource/test", "X-Forwarded-For", "192.0.2.1").want(t, 200)
+	get(a.url+"/resource/test", "X-Forwarded-For", "192.0.2.2").want(t, 429)
+
+	interrupt(t, b.Process)
+	awaitMembers(t, 1, a.url)
+	interrupt(t, a.Process)
 }
 
 // Three replicas each have a process. One replica is killed while it holds slots.

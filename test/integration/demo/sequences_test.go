@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"flag"
@@ -16,7 +16,6 @@ var firstSeed = flag.Uint64("seed", 1, "first seed of TestRandomSequences")
 
 // The seed fixes the commands and the pauses, but not the timing of the cluster.
 func TestRandomSequences(t *testing.T) {
-	size.Long(t)
 	t.Parallel()
 	const commands = 14
 	pauses := []time.Duration{0, 0, 100 * time.Millisecond, 500 * time.Millisecond, time.Second, 4 * time.Second}
@@ -57,7 +56,6 @@ func (v *visitor) buttons() []string {
 
 // A replica that starts alone on its side has never met the others, and must still find them.
 func TestRestartDuringSplit(t *testing.T) {
-	size.Long(t)
 	t.Parallel()
 	for command, outcome := range map[string]string{
 		"kill": "nobody on its side of the split is left to take over from replica-3",
@@ -82,7 +80,6 @@ func TestRestartDuringSplit(t *testing.T) {
 
 // A start ends the wait for the failover after a crash, so the next crash doesn't log two.
 func TestRestartBeforeFailover(t *testing.T) {
-	size.Long(t)
 	t.Parallel()
 	const failover = "taken over from replica-2"
 	v := newVisitor(t)
@@ -97,16 +94,7 @@ func TestRestartBeforeFailover(t *testing.T) {
 	}
 }
 
-// Replicas remember the ports of lost members, and another demo may get such a port.
-func TestEachDemoIsItsOwnCluster(t *testing.T) {
-	size.Long(t)
-	if a, b := newDemo(t), newDemo(t); a.clusterName == b.clusterName {
-		t.Errorf("two demos have the cluster name %q", a.clusterName)
-	}
-}
-
 func TestLogShowsTheSumOfASplit(t *testing.T) {
-	size.Long(t)
 	t.Parallel()
 	v := newVisitor(t)
 	v.press("split")
@@ -117,7 +105,6 @@ func TestLogShowsTheSumOfASplit(t *testing.T) {
 
 // The sum is short if the frozen replica has the customer's count, which depends on the key.
 func TestSplitDuringAFreeze(t *testing.T) {
-	size.Long(t)
 	t.Parallel()
 	v := newVisitor(t)
 	v.press("freeze replica-3")
@@ -131,7 +118,6 @@ func TestSplitDuringAFreeze(t *testing.T) {
 }
 
 func TestLogSaysWhyASumIsMissingOrShort(t *testing.T) {
-	size.Long(t)
 	t.Parallel()
 	// A step is a button, or else a line to wait for.
 	for name, steps := range map[string][]string{

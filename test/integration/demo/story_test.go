@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"errors"
@@ -36,6 +36,11 @@ func newStory(replicas int) *story {
 	}
 	return s
 }
+
+func replicaName(number int) string { return "replica-" + strconv.Itoa(number) }
+
+// zoneName returns the zone of a replica. The replicas alternate between two zones.
+func zoneName(number int) string { return []string{"zone-b", "zone-a"}[number%2] }
 
 func (s *story) isSplit() bool { return s.farSide != nil }
 

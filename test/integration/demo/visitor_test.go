@@ -1,21 +1,17 @@
-package main
+package demo
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/shoal-dev/shoal/bucket"
-	"github.com/shoal-dev/shoal/internal/testutil/setup"
+	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 // visitor uses a demo through the API of its dashboard, and checks all that the page is told.
 type visitor struct {
 	t       *testing.T
-	demo    *demo
-	client  client
+	front   string // URL of the load balancer
 	story   *story
 	checked int // the number of events that story has seen
 }
@@ -23,7 +19,7 @@ type visitor struct {
 // pageState is the part of the dashboard's state that the tests read.
 type pageState struct {
 	Unity    string
-	Replicas []struct{ Name, State string }
+	Replicas []struct{ Name, State, Address string }
 	Events   []logLine
 	Load     struct {
 		Over, Bound int64
@@ -40,25 +36,25 @@ func (s pageState) log() string {
 }
 
 func newVisitor(t *testing.T) *visitor {
-	v := &visitor{t: t, demo: newDemoWithTimeout(t, defaultRequestTimeout), client: newClient(t, ""), story: newStory(3)}
+	demo, front := startDemo(t, program.BuildDemo(t))
+	t.Cleanup(func() { interrupt(t, demo) })
+	v := &visitor{t: t, front: front, story: newStory(3)}
 	t.Cleanup(func() {
 		if t.Failed() || testing.Verbose() {
 			s := v.state()
 			t.Logf("%s, %+v, %+v\n%s", s.Unity, s.Replicas, s.Load, s.log())
 		}
 	})
-	eventually(t, "the cluster has settled", func() bool { return v.state().Unity == "settled" })
+	program.AwaitTrue(t, "the cluster has settled", func() bool { return v.state().Unity == "settled" })
 	return v
 }
 
-func (v *visitor) url(path string) string {
-	return v.demo.balancer.url() + dashboardPath + "api/" + path
-}
+func (v *visitor) url(path string) string { return v.front + "/_shoal/api/" + path }
 
 // state returns what the page shows. It checks the new lines of the log, and the verdict.
 func (v *visitor) state() (s pageState) {
 	v.t.Helper()
-	v.client.get(v.url("state")).json(v.t, &s)
+	get(v.url("state")).decode(v.t, &s)
 	for _, line := range s.Events[v.checked:] {
 		if err := v.story.read(line); err != nil {
 			v.t.Errorf("the log says %q at %d ms, but %v", line.Text, line.T, err)
@@ -72,14 +68,14 @@ func (v *visitor) state() (s pageState) {
 }
 
 // try sends a command such as "kill replica-2" or "load 10/minute", and checks that the log has it.
-func (v *visitor) try(command string) answer {
+func (v *visitor) try(command string) response {
 	v.t.Helper()
 	verb, argument, _ := strings.Cut(command, " ")
 	body := fmt.Sprintf(`{"name":%q}`, argument)
 	if verb == "load" {
 		body = fmt.Sprintf(`{"users":5,"rate":300,"limit":%q}`, argument)
 	}
-	a := v.client.do("POST", v.url(verb), body, "Content-Type: application/json")
+	a := post(v.url(verb), body, "Content-Type", "application/json")
 	want := v.story.commands
 	if isLogged := verb != "count" && verb != "load"; isLogged && a.status == 200 {
 		want++
@@ -94,7 +90,7 @@ func (v *visitor) try(command string) answer {
 
 func (v *visitor) press(command string) {
 	v.t.Helper()
-	wantStatus(v.t, v.try(command), 200)
+	v.try(command).want(v.t, 200)
 }
 
 func (v *visitor) checkVerdict(s pageState) {
@@ -104,13 +100,10 @@ func (v *visitor) checkVerdict(s pageState) {
 	}
 }
 
-// await is like eventually, but asks for the state only as often as the page does.
+// await waits until done is true of what the page shows.
 func (v *visitor) await(what string, done func(pageState) bool) {
 	v.t.Helper()
-	eventually(v.t, what, func() bool {
-		time.Sleep(200 * time.Millisecond)
-		return done(v.state())
-	})
+	program.AwaitTrue(v.t, what, func() bool { return done(v.state()) })
 }
 
 func (v *visitor) awaitLine(text string) {
@@ -130,21 +123,27 @@ func (v *visitor) finish() {
 				return false
 			}
 		}
-		return s.Unity == "settled" && v.demo.hasConverged()
+		return s.Unity == "settled" && get(v.front+"/readyz").status == 200
 	})
-	v.checkOneLimit()
+	v.checkOneLimit(v.state())
 	v.checkVerdict(v.state())
 }
 
 // checkOneLimit asks every replica for the only token of some keys.
-func (v *visitor) checkOneLimit() {
+func (v *visitor) checkOneLimit(s pageState) {
 	v.t.Helper()
-	rule := bucket.MustRule("one", "1/day")
 	for key := range 10 {
 		allowed := 0
-		for _, r := range v.demo.liveReplicas() {
-			decision, err := r.node.Take(v.t.Context(), rule, strconv.Itoa(key), 1)
-			setup.Must(v.t, err)
+		for _, r := range s.Replicas {
+			if !v.story.isLive[r.Name] {
+				continue
+			}
+			var decision struct{ Allowed, Degraded bool }
+			answer := get(fmt.Sprintf("http://%s/try?limit=1/day&key=%d", r.Address, key))
+			if answer.status != 200 && answer.status != 429 {
+				v.t.Fatalf("GET /try at %s = %d %s, want a decision", r.Name, answer.status, answer.body)
+			}
+			answer.decode(v.t, &decision)
 			if decision.Allowed && !decision.Degraded {
 				allowed++
 			}
