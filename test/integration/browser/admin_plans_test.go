@@ -75,12 +75,9 @@ func TestAdminPageWithManyPlans(t *testing.T) {
 	p.wantOnFirstScreen(".bucket .verdict.bad")
 	p.pictures("plans-unknown")
 	p.click("#by-plan > summary")
-	p.click("#by-plan .bucket summary")
-	p.pictures("plans-group")
 	p.submit("#by-plan [value=gold]")
 	p.wantOnFirstScreen(".bucket .verdict.bad")
 	p.shows(".bucket[data-rule='api29@gold'] .verdict.good", "Allowed")
-	p.pictures("plans-gold")
 
 	lookUp("downgraded")
 	p.shows("#plan", "Under 1 rule, it depends on the plan.")
