@@ -121,7 +121,7 @@ func ParseLimits(form url.Values, mayDiffer func(text string) bool) (change buck
 		change.Limits = append(change.Limits, l)
 	}
 	if len(change.Limits) == 0 {
-		return change, errors.New("limit: missing; enter a number for at least one limit of the rule")
+		return change, errors.New("limit: missing; enter a new number for at least one limit of the rule")
 	}
 	return change, nil
 }
