@@ -181,7 +181,7 @@ func (p page) checkPhone(picture string) {
 		const all = selector => [...document.querySelectorAll(selector)], faults = [];
 		if (document.documentElement.scrollWidth > innerWidth) faults.push("the page is too wide");
 		if (new Set(all("nav a").map(a => a.offsetTop)).size > 1) faults.push("the links wrap");
-		if (all("#events").some(log => log.children[5].offsetTop > log.offsetTop + log.clientHeight)) faults.push("the log is too short");
+		if (all("#events").some(log => log.children[5]?.offsetTop > log.offsetTop + log.clientHeight)) faults.push("the log is too short");
 		for (const text of all("main *").flatMap(e => [...e.childNodes]).filter(node => node instanceof Text)) {
 			const unbreakable = text.parentElement.matches("code") ? /\w+/g : /\d\s(%|(ms|s|min)\b)/g;
 			for (const word of text.textContent.matchAll(unbreakable)) {
