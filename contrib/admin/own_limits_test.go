@@ -197,6 +197,8 @@ func TestOwnLimitWithTwoParts(t *testing.T) {
 		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "")),
 			"api warn: Only a check of the limit that you entered. 2,000 used. Denied if the customer has the usual 1,000 per calendar month (quota).")
 		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "9000")), "api good", "search good: Allowed")
+		s.use(own, "hasty", 20)
+		s.wantCards(s.browse("/peek", rowForm(s.lookUp("hasty"), "peek", rate, "20")), "api bad") // whatever the quota is
 		s.wantEffects(s.ask("POST", "/limit", rowForm(page, "limit", quotaField, "20000", "until", "1h")),
 			"api: 20,000 per calendar month (quota) replaces the customer's limit, whether that is lower or higher.")
 	})
@@ -238,6 +240,8 @@ func TestChangeOfAnOwnLimitAsksForTheBurst(t *testing.T) {
 		}
 		s.wantResult(s.confirm("/limit", rowForm(page, "limit", "count:"+limit, "500", "burst:"+limit, "300", "until", "1h")), "good", "500 per hour burst 300")
 		s.use(own, "acme", 150)
+		// Now the page knows the burst.
+		s.want(s.browse("/limit", rowForm(s.lookUp("acme"), "limit", "count:500 per 1 hour burst 300", "600", "until", "1h")), "to 600 per hour burst 300")
 	})
 	withOwnLimit(t, "100/hour", "100/hour burst 200", func(s *server, _ *bucket.Rule) {
 		s.want(s.lookUp("acme"), `name="burst:100 per 1 hour"`)

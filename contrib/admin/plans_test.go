@@ -11,8 +11,11 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/httpapi"
+	"github.com/shoal-dev/shoal/httpmw"
+	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/ownlimit"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
+	"github.com/shoal-dev/shoal/test/sim"
 )
 
 const quotaField = "count:quota = 1000 per 1 month calendar"
@@ -101,6 +104,7 @@ func TestPlansThatAgreeShareAVerdict(t *testing.T) {
 			page := s.lookUp(key)
 			s.wantCards(page, want, "search plain")
 			s.wantNot(page, "depends on the plan")
+			s.wantNot(s.ask("POST", "/peek", form("key", key)), "applies only if")
 		}
 		s.want(s.lookUp("amce"), "Nothing is known")
 
@@ -242,4 +246,34 @@ func TestNoteOfSpaces(t *testing.T) {
 	if note := s.lastOverride().Note; note != "" {
 		t.Errorf("the note is %q, want none", note)
 	}
+}
+
+// Neither a plan nor a bucket that all clients share is a trace of the customer, but an exception is.
+func TestWhatIsKnownAboutACustomer(t *testing.T) {
+	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+		total := bucket.MustRule("total", "9/hour")
+		httpmw.New(s.node, httpmw.Const("all")).With(total)
+		s.use(total, "all", 1)
+		exception.Attach(s.rules[3], []exception.Exception{{Key: "partner", Change: bucket.Change{Limits: s.rules[3].Limits()}}})
+		s.want(s.lookUp("amce"), "Nothing is known")
+		s.wantNot(s.lookUp("partner"), "Nothing is known")
+		s.wantCards(s.lookUp("partner"), "search plain")
+	})
+	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+		page := s.browse("/peek", form("field:key", "", "field:plan", "gold"))
+		s.wantResult(page, "bad", "enter the customer")
+		s.wantNot(page, "Nothing is known")
+	})
+}
+
+func TestLookupSaysThatItShowsACopy(t *testing.T) {
+	sim.RunReplicas(t, 2, func(c *sim.Cluster) {
+		plans, owner, standby := plansOf("quota"), c.Replicas[0], c.Replicas[1]
+		key := owner.KeyOf(plans[0], 0)
+		owner.MustTake(plans[0], key, 4)
+		time.Sleep(time.Second)
+		c.Net.Cut(owner.Host, standby.Host)
+		s := serverOn(c.T, standby.Node, admin.Options{Rules: func() []*bucket.Rule { return plans[:1] }})
+		s.want(s.lookUp(key), "These numbers come from the standby's copy.")
+	})
 }
