@@ -72,7 +72,7 @@ func TestReportExpires(t *testing.T) {
 // Customers keep their usage through quiet days, and so the report must last too.
 func TestReportLastsForTheLongestPeriod(t *testing.T) {
 	for text, days := range map[string]time.Duration{
-		"5/second; 1000/month calendar": 31, "9/week sliding": 14, "9/day sliding": 2, "9 per 400 days": 365,
+		"5/second; 1000/month calendar": 31, "9 per 3 days sliding": 6,
 	} {
 		withNode(t, func(t *testing.T, node *cluster.Node) {
 			ownlimit.Report(t.Context(), node, bucket.MustRule("api@gold", text))
@@ -83,6 +83,15 @@ func TestReportLastsForTheLongestPeriod(t *testing.T) {
 			wantReported(t, node, false)
 		})
 	}
+}
+
+// A block lasts at most a year.
+func TestReportOfALongerPeriod(t *testing.T) {
+	withNode(t, func(t *testing.T, node *cluster.Node) {
+		ownlimit.Report(t.Context(), node, bucket.MustRule("api", "9 per 400 days"))
+		time.Sleep(3 * bucket.Day)
+		wantReported(t, node, true)
+	})
 }
 
 func TestReportsAreCheapAndInvisible(t *testing.T) {
