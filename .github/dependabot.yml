@@ -3,7 +3,7 @@ updates:
   # One pull request updates all modules, because they require each other. It comes only monthly,
   # because each newer requirement forces an upgrade on Shoal's users.
   - package-ecosystem: gomod
-    directories: [/, /cmd/demo, /cmd/shoal, /contrib/*, /test/bench, /test/conformance, /test/integration, /tools]
+    directories: [/, /cmd/demo, /cmd/shoal, /contrib/*, /examples/*, /test/bench, /test/conformance, /test/integration, /tools]
     schedule:
       interval: monthly
     groups:
