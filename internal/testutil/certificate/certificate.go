@@ -40,7 +40,7 @@ func (a *Authority) Pool() *x509.CertPool {
 	return pool
 }
 
-// Issue returns a certificate with the given common name, and its new key.
+// Issue returns a certificate for the given name and for 127.0.0.1, and its new key.
 func (a *Authority) Issue(t testing.TB, name string) (certificatePEM, keyPEM string) {
 	return a.IssueAt(t, name, time.Now())
 }
@@ -49,6 +49,7 @@ func (a *Authority) Issue(t testing.TB, name string) (certificatePEM, keyPEM str
 func (a *Authority) IssueAt(t testing.TB, name string, now time.Time) (certificatePEM, keyPEM string) {
 	key := newKey(t)
 	template := newTemplate(name, now)
+	template.DNSNames = []string{name}
 	template.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1)}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key.Public(), a.key)
 	check(t, err)
