@@ -22,7 +22,7 @@ type lookupSection struct {
 	Last          url.Values // the fields of the lookup, without the plan
 	Customer      url.Values // those of them that identify a customer
 	Listed        []card     // the first cards, except those of ByPlan
-	ByPlan        []card     // the first of those that depend on the plan
+	ByPlan        []card     // the first of those that depend on the plan, until one is chosen
 	ByPlanCount   int
 	Omitted       int  // the number of cards that neither list has
 	IsDenied      bool // some card is red
@@ -52,7 +52,7 @@ func (a *admin) lookupSectionOf(page *pageData, known []*bucket.Rule) lookupSect
 		switch {
 		case c.Name() == form.Get("rule") && (!form.Has(find.ExactField) || c.First().Key == form.Get(find.ExactField)):
 			chosen = append(chosen, card{c, page, true})
-		case c.Standing == judge.DependsOnPlan:
+		case c.Standing == judge.DependsOnPlan && s.Plan == "":
 			s.ByPlan = append(s.ByPlan, card{c, page, false})
 		default:
 			isFirst := len(chosen)+len(s.Listed) == 0

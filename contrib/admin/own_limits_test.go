@@ -364,3 +364,23 @@ func TestBlockedKeyWithAnOwnLimit(t *testing.T) {
 	s.want(page, "Denied: the key is blocked")
 	s.wantNot(page, " left")
 }
+
+// The customer has used up an own limit of 3. No firm "Allowed" can be the reason.
+func TestLowerOwnLimitComesBeforeFirmVerdicts(t *testing.T) {
+	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+		s.rules = nil
+		for i := range 55 {
+			s.rules = append(s.rules, bucket.MustRule(fmt.Sprint("plain", i), "9/hour"))
+			s.use(s.rules[i], "acme", 1)
+		}
+		s.rules = append(s.rules, bucket.MustRule("own", "100/hour"))
+		ownlimit.Report(s.Context(), s.node, s.rules[55])
+		s.use(bucket.MustRule("own", "3/hour"), "acme", 3)
+		page := s.lookUp("acme")
+		s.wantCards(page, "own plain: 3 used. Allowed if the customer has the usual 100 per hour.", "plain0 good")
+
+		page = s.browse("/peek", rowForm(page, "peek", "count:100 per 1 hour", "3"))
+		s.wantCards(page, "own bad: Only a check")
+		s.wantCards(s.confirm("/limit", rowForm(page, "limit", "count:3 per 1 hour", "9", "until", "1h")), "own good: Allowed")
+	})
+}

@@ -154,7 +154,7 @@ func TestPlanHidesNoRuleAndEndsWithTheCustomer(t *testing.T) {
 		s.rules = append(s.rules, bucket.MustRule("export", "1/day"), bucket.MustRule("export@partner", "9/day"))
 		s.use(s.rules[4], "acme", 1)
 		page := s.choose(s.lookUp("acme"), `data-rule="api"`, "gold")
-		want := []string{"search bad: Denied", "api@gold good: Allowed", "export warn: It depends on the plan."}
+		want := []string{"search bad: Denied", "export warn: It depends on the plan.", "api@gold good: Allowed"}
 		s.wantCards(page, want...)
 		s.wantCards(s.choose(page, `<form id="plan"`, "@"), "search bad", "export bad", "api warn")
 
@@ -275,5 +275,64 @@ func TestLookupSaysThatItShowsACopy(t *testing.T) {
 		c.Net.Cut(owner.Host, standby.Host)
 		s := serverOn(c.T, standby.Node, admin.Options{Rules: func() []*bucket.Rule { return plans[:1] }})
 		s.want(s.lookUp(key), "These numbers come from the standby's copy.")
+	})
+}
+
+func TestLowPriorityHasItsOwnVerdict(t *testing.T) {
+	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+		const denial = " bad: Denied: the limit of 100 per hour has no tokens left for requests of low priority."
+		normal, batch := bucket.MustRule("api", "100/hour"), bucket.MustRule("api@batch", "100/hour; low priority 50%")
+		s.rules = []*bucket.Rule{normal, batch}
+		s.use(batch, "acme", 50)
+		page := s.choose(s.lookUp("acme"), `<form id="plan"`, "batch")
+		s.wantCards(page, "api@batch"+denial)
+		s.want(page, "is reserved for others")
+		s.wantCards(s.confirm("/give", rowForm(page, "give", "tokens", "1")), "api@batch good")
+
+		s.rules = []*bucket.Rule{normal.LowPriority(51)}
+		s.want(s.ask("POST", "/peek", form("key", "acme")), `"Allowed":false`)
+
+		// Two routes share the bucket, and are no plans.
+		s.rules = append(s.rules, normal)
+		s.wantCards(s.lookUp("acme"), "api"+denial, "api good")
+		s.wantEffects(s.ask("POST", "/give", form("rule", "api", "key", "acme", "tokens", "1")), "Per hour: from 49 used to 48.")
+		s.wantEffects(s.ask("POST", "/limit", form("rule", "api", "key", "acme", "limit", "200/hour", "until", "1h")), "api: from 100 per hour to 200 per hour.")
+	})
+}
+
+func TestRuleThatLacksTheChosenPlanComesFirst(t *testing.T) {
+	withQuotas(t, func(s *server, free, _ *bucket.Rule) {
+		mix := bucket.MustRule("mix", "5/hour")
+		for i := range 60 {
+			s.rules = append(s.rules, bucket.MustRule(fmt.Sprint("plain", i), "1/day"))
+		}
+		s.rules = append(s.rules, mix, bucket.MustRule("mix@gold", "50/hour"))
+		s.use(mix, "acme", 5)
+		s.use(free, "acme", 1)
+		page := s.browse("/peek", form("field:key", "acme", "field:plan", "free"))
+		s.wantCards(page, "mix warn: It depends on the plan.", "api@free good")
+		if c := cardsOf(page)[0]; !c.isOpen || !strings.HasPrefix(c.plans["mix"], "Denied") {
+			s.Errorf("the first card is %+v, want it open, with the denial", c)
+		}
+	})
+}
+
+// The name of a rule includes its plans, so an override for a customer without a plan outlasts an upgrade.
+func TestChangeUnderAllPlansSaysSo(t *testing.T) {
+	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
+		const allPlans = "This applies under all plans of api"
+		s.rules = []*bucket.Rule{bucket.MustRule("api", "quota = 1000/month calendar"), gold}
+		s.use(gold, "acme", 1600)
+		page := s.browse("/peek", form("field:key", "acme", "field:plan", "@"))
+		question := s.browse("/limit", rowForm(page, "limit", quotaField, "1500", "until", "1h"))
+		s.want(question, "this lowers the limit that the customer would have under api@gold.")
+		s.want(question, "will be denied")
+		s.wantNot(s.browse("/limit", rowForm(page, "limit", quotaField, "100000", "until", "1h")), "Note that")
+		s.wantNot(s.browse("/block", rowForm(page, "block", "until", "1h")), "Note that")
+
+		change := form("rule", "api", "key", "acme", "field:plan", "gold", "limit", "200000/month calendar", "until", "1h")
+		s.want(s.ask("POST", "/limit", change), allPlans)
+		change.Set("rule", "api@gold")
+		s.wantNot(s.ask("POST", "/limit", change), allPlans)
 	})
 }

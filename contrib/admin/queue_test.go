@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -78,4 +79,16 @@ func TestRuleThatIsOffPacesNobody(t *testing.T) {
 		s.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "off", "until", "1h"))
 		s.wantNot(s.ask("POST", "/peek", acme), "still paced")
 	})
+}
+
+func TestRaiseOfAQueueWarnsOfNoDenial(t *testing.T) {
+	for _, callers := range []int{2, 31} {
+		t.Run(fmt.Sprint(callers, " callers"), func(t *testing.T) {
+			withWaiters(t, "6/minute burst 1", callers, func(s *server) {
+				question := s.browse("/limit", form("rule", "provider", "key", "acme", "limit", "60/minute", "until", "1h"))
+				s.want(question, "to 60 per minute burst 1")
+				s.wantNot(question, "Note that")
+			})
+		})
+	}
 }

@@ -90,6 +90,9 @@ func (w *tenantWorld) anyCustomer() string { return customers[w.Random.IntN(len(
 
 func (w *tenantWorld) drawRule(name string) *bucket.Rule {
 	rule := bucket.MustRule(name, w.drawLimits(w.shapes).String()+w.penalty)
+	if _, hasSlots := rule.Concurrent(); !hasSlots && w.Random.IntN(3) == 0 {
+		rule = rule.LowPriority(50)
+	}
 	exception.Attach(rule, []exception.Exception{{Key: "excepted", Change: w.drawLimits(w.shapes)}})
 	ownlimit.MarkAsFromFile(rule)
 	return rule

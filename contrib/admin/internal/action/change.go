@@ -99,10 +99,9 @@ func (a *actions) proposeOverride(ctx context.Context, form url.Values, question
 	if s.key == "" && len(change.Limits) > 0 && a.judge().HasOwnLimits(ctx, s.rules[0]) {
 		caveat = "this also replaces the limits that customers have of their own, so it lowers everybody who has more than " + format.Limits(change.Limits) + "."
 	}
+	p.Warning = joinReasons("Note that ", cmp.Or(caveat, s.usedUpWarning(change, predicted)), s.otherPlansWarning(before, predicted))
 	if o.Rule == "" {
 		p.Warning = wording.KillSwitchCaveat
-	} else if warning := cmp.Or(caveat, s.usedUpWarning(change, predicted)); warning != "" {
-		p.Warning = "Note that " + warning
 	}
 	p.record = auditRecord{rule: o.Rule, digest: o.Digest, change: o.Change, until: o.Until}
 	p.Run = func() (Result, error) {

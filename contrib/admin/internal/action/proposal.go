@@ -72,12 +72,19 @@ type Result struct {
 }
 
 // withCaveat sets IsPartial, and appends to the success message why the change may have no effect.
-// It skips empty reasons.
 func (r Result) withCaveat(reasons ...string) Result {
-	if reasons = slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" }); len(reasons) > 0 {
-		r.Done, r.IsPartial = r.Done+" But "+strings.Join(reasons, " Also, "), true
+	if caveat := joinReasons(" But ", reasons...); caveat != "" {
+		r.Done, r.IsPartial = r.Done+caveat, true
 	}
 	return r
+}
+
+// joinReasons returns start and the reasons that aren't empty, or "" if there is none.
+func joinReasons(start string, reasons ...string) string {
+	if reasons = slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" }); len(reasons) == 0 {
+		return ""
+	}
+	return start + strings.Join(reasons, " Also, ")
 }
 
 // StatusOf maps an action's error to an HTTP status: 4xx for a bad request, and 502 if the cluster

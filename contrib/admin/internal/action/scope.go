@@ -85,7 +85,25 @@ func (s scope) effectsOf(change bucket.Change, before, after []*bucket.Rule) []s
 	for i, f := range s.found {
 		effects[i].MayDiffer = f.MayDiffer
 	}
-	return wording.Effects(s.name, change, effects)
+	texts := format.Sentences(wording.Effects(s.name, change, effects))
+	hasOtherPlans := s.key != "" && len(s.rules) > len(s.targets)
+	texts.AddIf(hasOtherPlans && change.String() != "", "This applies under all plans of "+s.name+", also if the customer moves to another one.")
+	return texts
+}
+
+// otherPlansWarning returns a warning if a change for one key lowers a limit of a plan that the customer
+// doesn't have now, or else "".
+func (s scope) otherPlansWarning(before, after []*bucket.Rule) string {
+	var lowered []string
+	for i := len(s.targets); i < len(before) && s.key != ""; i++ {
+		if !slices.EqualFunc(before[i].Limits(), after[i].Limits(), func(old, next bucket.Limit) bool { return next.Count >= old.Count }) {
+			lowered = append(lowered, before[i].FullName())
+		}
+	}
+	if lowered == nil {
+		return ""
+	}
+	return "this lowers the limit that the customer would have under " + format.List(lowered) + "."
 }
 
 // mayDiffer reports whether the scope's key may have other numbers than the limit with a text.
@@ -113,7 +131,8 @@ func (s scope) usedUpWarning(change bucket.Change, after []*bucket.Rule) string 
 	for i, f := range s.found {
 		isSet, limits := judge.Touches(change, after[i]), after[i].Limits()
 		for j, u := range f.Usage.Limits {
-			if isSet[j] && u.Used >= limits[j].Capacity() && after[i].Mode() == bucket.Enforce {
+			isUsedUp := u.Used > limits[j].Capacity() || u.Used >= max(limits[j].Count, limits[j].Capacity()) // a small burst soon refills
+			if isSet[j] && isUsedUp && f.Usage.Waiting == 0 && after[i].Mode() == bucket.Enforce {
 				return fmt.Sprintf("the key has used %s, so it will be denied under %s.", format.Number(u.Used), format.Limit(limits[j]))
 			}
 		}

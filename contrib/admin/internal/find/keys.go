@@ -134,7 +134,7 @@ func (f *Finder) unlistedTargets(form url.Values, derived []Target) (found []Tar
 		keys := slices.Concat(top.Used, top.Denied)
 		i := slices.IndexFunc(keys, func(k cluster.TopKey) bool { return !k.Truncated && k.Key == form.Get(ExactField) })
 		if i >= 0 && !isDerived[keys[i].Rule.Name()] {
-			found = append(found, Target{Bucket: Bucket{WithoutPriority(keys[i].Rule), keys[i].Key}, Origin: LastSeen})
+			found = append(found, Target{Bucket: Bucket{keys[i].Rule, keys[i].Key}, Origin: LastSeen})
 		}
 	}
 	return found

@@ -45,9 +45,6 @@ func (f *Finder) rulesWithKeySources() (all []route) {
 			all = append(all, route{Rule: rule, Source: source})
 		}
 	}
-	for i, e := range all {
-		all[i].Rule = WithoutPriority(e.Rule)
-	}
 	return all
 }
 

@@ -8,14 +8,14 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Rules returns the known rules, without duplicates.
+// Rules returns the known rules, without priorities and duplicates.
 func (f *Finder) Rules() []*bucket.Rule {
 	routes := slices.CompactFunc(f.rulesWithKeySources(), func(a, b route) bool { return a.Rule == b.Rule })
 	rules, seen := make([]*bucket.Rule, 0, len(routes)), make(map[string]bool, len(routes))
 	for _, e := range routes {
-		if id := e.Rule.String(); !seen[id] {
-			seen[id] = true
-			rules = append(rules, e.Rule)
+		rule := WithoutPriority(e.Rule)
+		if id := rule.String(); !seen[id] {
+			rules, seen[id] = append(rules, rule), true
 		}
 	}
 	return rules
@@ -50,7 +50,7 @@ func MatchesName(rule *bucket.Rule, name string) bool {
 }
 
 // WithoutPriority returns the normal-priority version of rule, which is the version that operators
-// see and change.
+// change.
 func WithoutPriority(rule *bucket.Rule) *bucket.Rule {
 	if rule.IsLowPriority() {
 		return rule.LowPriority(0)

@@ -114,6 +114,12 @@ func (f *Finder) OneKey(ctx context.Context, form url.Values) ([]Target, error) 
 	if slices.ContainsFunc(targets, func(t Target) bool { return t.Key != targets[0].Key }) {
 		return nil, errors.New("the rule has several key functions, which derive different keys from this input; look up the customer, and set exact to one of the keys")
 	}
+	isSeen := map[string]bool{} // to an action, the priorities of a rule are one bucket
+	targets = slices.DeleteFunc(targets, func(t Target) (isRepeated bool) {
+		id := WithoutPriority(t.Rule).String()
+		isRepeated, isSeen[id] = isSeen[id], true
+		return isRepeated
+	})
 	// A rule's name also selects its plans, but the rule itself goes first.
 	i := max(0, slices.IndexFunc(targets, func(t Target) bool { return t.Rule.FullName() == form.Get("rule") }))
 	targets[0], targets[i] = targets[i], targets[0]

@@ -16,7 +16,7 @@ type Card struct {
 }
 
 // Cards groups findings, and sorts them: possible denials, then keys with special terms, then those with
-// usage. Those that depend on the plan come last.
+// usage.
 func Cards(found []Finding) (cards []Card) {
 	groups := map[find.Group][]Finding{}
 	for _, f := range found {
@@ -42,9 +42,9 @@ func CardOf(plans []Finding) Card {
 	plans = slices.SortedStableFunc(slices.Values(plans), func(a, b Finding) int { return cmp.Compare(a.Standing, b.Standing) })
 	c := Card{Findings: plans}
 	switch worst, best := plans[0].Standing, plans[len(plans)-1].Standing; {
-	case best < Allowed:
+	case best.MayExplainDenial():
 		c.Standing = best
-	case worst < Allowed:
+	case worst.MayExplainDenial():
 		c.Standing = DependsOnPlan
 	case worst == Allowed && c.IsConditional():
 		c.Standing = AllowedIfUsual
@@ -55,7 +55,7 @@ func CardOf(plans []Finding) Card {
 }
 
 func (c Card) rank() int {
-	if c.Standing.MayExplainDenial() || !c.IsSpecial() {
+	if c.Standing < Allowed || !c.IsSpecial() {
 		return 2 * int(c.Standing)
 	}
 	return 2*int(Allowed) - 1

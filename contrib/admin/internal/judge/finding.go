@@ -52,17 +52,17 @@ type Standing int
 
 // The values of Standing.
 const (
-	Denied        Standing = iota
-	DeniedIfUsual          // unless the customer has a higher limit of their own
-	Unclear                // paced, denied only in shadow mode, without room, or the lookup failed
+	Denied         Standing = iota
+	DeniedIfUsual           // unless the customer has a higher limit of their own
+	Unclear                 // paced, denied only in shadow mode, without room, or the lookup failed
+	DependsOnPlan           // of a Card: some plans allow the key, and others may not
+	AllowedIfUsual          // unless the customer has a lower limit of their own
 	Allowed
-	AllowedIfUsual // unless the customer has a lower limit of their own
 	Unused
-	DependsOnPlan // of a Card: some plans allow the key, and others may not
 )
 
-// MayExplainDenial reports whether a bucket with this standing may be why the customer is denied.
-func (s Standing) MayExplainDenial() bool { return s < Allowed || s == DependsOnPlan }
+// MayExplainDenial reports whether a bucket with this standing may deny a customer who has the usual limits.
+func (s Standing) MayExplainDenial() bool { return s < AllowedIfUsual }
 
 // maxReads is the maximum number of concurrent reads for one page.
 const maxReads = 16

@@ -172,6 +172,9 @@ func explainDenial(f judge.Finding) string {
 	if IsConcurrent(d.Limit) {
 		return "all its slots are in use."
 	}
+	if f.Rule.IsLowPriority() {
+		return fmt.Sprintf("the limit of %s has no tokens left for requests of low priority.", format.Limit(d.Limit)) + wait
+	}
 	return fmt.Sprintf("the limit of %s is used up.", format.Limit(d.Limit)) + wait
 }
 
