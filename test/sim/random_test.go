@@ -3,7 +3,6 @@ package sim_test
 import (
 	"flag"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"testing"
@@ -19,12 +18,6 @@ var (
 
 // runs is the number of runs in which one failure counts as reproduced.
 const runs = 3
-
-// TestMain lets the garbage collector run less often, because the tests start hundreds of replicas.
-func TestMain(m *testing.M) {
-	debug.SetGCPercent(400)
-	m.Run()
-}
 
 func TestRandomSchedules(t *testing.T) {
 	sim.Long(t)

@@ -1,19 +1,12 @@
 package cluster_test
 
 import (
-	"runtime/debug"
 	"testing"
 
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
 	"github.com/shoal-dev/shoal/test/sim"
 )
-
-// TestMain lets the garbage collector run less often, because the tests start hundreds of replicas.
-func TestMain(m *testing.M) {
-	debug.SetGCPercent(400)
-	m.Run()
-}
 
 // alone runs a test with a standalone replica.
 func alone(t *testing.T, f func(s *sim.Cluster, n *cluster.Node)) {
