@@ -5,13 +5,14 @@
 //	SHOAL_BIND=127.0.0.1:7946 SHOAL_SNAPSHOTS=/tmp/quotas go run . -export-every 5s
 //
 // Then try these, with the same ADMIN_PASSWORD. They import acme's usage, reach 80 % of its quota,
-// which the log reports, cause a free error, show the usage, and look acme up as an operator:
+// which the log reports, cause a free error, show the usage, and look acme up and reset it:
 //
 //	echo "acme,799,$(date -u +%FT%TZ)" | SHOAL_BIND=127.0.0.1:7947 SHOAL_SEEDS=127.0.0.1:7946 go run . import
 //	curl -i -H 'X-API-Key: acme-key' '127.0.0.1:8080/search?q=fish'
 //	curl -i -H 'X-API-Key: acme-key' 127.0.0.1:8080/fail
 //	curl -i -H 'X-API-Key: acme-key' 127.0.0.1:8080/usage
 //	curl -i -u "ann:$ADMIN_PASSWORD" -d field:customer=acme 127.0.0.1:8081/admin/peek
+//	curl -i -u "ann:$ADMIN_PASSWORD" -d field:customer=acme -d rule=quota 127.0.0.1:8081/admin/reset
 //
 // To keep the customers, the export and the snapshots in PostgreSQL, load schema.sql, and set
 // DATABASE_URL. docs/production.md has the settings of a cluster, and adds metrics.
@@ -102,8 +103,8 @@ func run() error {
 
 // service is one replica of the API.
 type service struct {
-	node  *cluster.Node
-	store store
+	limiter bucket.Limiter // the node, or in tests the fake of package buckettest
+	store   store
 }
 
 // serve runs a replica until it gets a signal.
@@ -120,11 +121,11 @@ func serve(config cluster.Config, store store) (err error) {
 	}
 	s := &service{node, store}
 
-	operators, err := s.operatorRoutes()
+	operators, err := s.operatorRoutes(node)
 	if err != nil {
 		return err
 	}
-	public := &http.Server{Addr: *listen, Handler: s.clientRoutes(), ReadHeaderTimeout: 10 * time.Second}
+	public := &http.Server{Addr: *listen, Handler: s.clientRoutes(node.Ready), ReadHeaderTimeout: 10 * time.Second}
 	private := &http.Server{Addr: *ops, Handler: operators, ReadHeaderTimeout: 10 * time.Second}
 	failed := make(chan error, 2)
 	for _, server := range []*http.Server{public, private} {
@@ -140,16 +141,19 @@ func serve(config cluster.Config, store store) (err error) {
 	case err = <-failed:
 		stop()
 	}
-	drain, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	drain, cancel := context.WithTimeout(context.Background(), 10*time.Second) // above your longest request
 	defer cancel()
-	return errors.Join(err, public.Shutdown(drain))
+	if drainErr := public.Shutdown(drain); drainErr != nil {
+		return errors.Join(err, fmt.Errorf("waiting for the running requests: %w", drainErr))
+	}
+	return err
 }
 
-func (s *service) clientRoutes() http.Handler {
+func (s *service) clientRoutes(isReady func() bool) http.Handler {
 	byID := func(r *http.Request) (string, error) { return sender(r).id, nil }
 	rateOf := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan].rate }
 	quotaOf := func(r *http.Request) *bucket.Rule { return plans[sender(r).plan].quota }
-	limits := httpmw.New(s.node, httpmw.KeyFunc(byID))
+	limits := httpmw.New(s.limiter, httpmw.KeyFunc(byID))
 	paid := limits.RuleBy(rateOf).RuleBy(quotaOf, httpmw.CostAfter(freeErrors))
 
 	api := http.NewServeMux()
@@ -162,7 +166,7 @@ func (s *service) clientRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", perAddress.Wrap(s.authenticate(api)))
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if !s.node.Ready() {
+		if !isReady() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
@@ -207,7 +211,7 @@ func fail(w http.ResponseWriter, _ *http.Request) {
 
 func (s *service) showUsage(w http.ResponseWriter, r *http.Request) {
 	c := sender(r)
-	quota, err := s.node.Quota(r.Context(), plans[c.plan].quota, c.id)
+	quota, err := s.limiter.Quota(r.Context(), plans[c.plan].quota, c.id)
 	if err != nil {
 		unavailable(w, err)
 		return
@@ -220,14 +224,14 @@ func unavailable(w http.ResponseWriter, err error) {
 	http.Error(w, "Try again later.", http.StatusServiceUnavailable)
 }
 
-func (s *service) operatorRoutes() (http.Handler, error) {
+func (s *service) operatorRoutes(node *cluster.Node) (http.Handler, error) {
 	mux := http.NewServeMux()
 	password := os.Getenv("ADMIN_PASSWORD")
 	if password == "" {
 		log.Print("the admin page is off, because ADMIN_PASSWORD isn't set")
 		return mux, nil
 	}
-	page, err := admin.New(s.node, admin.Options{Password: credential.New(password), Rules: planRules, Find: s.findBuckets})
+	page, err := admin.New(node, admin.Options{Password: credential.New(password), Rules: planRules, Find: s.findBuckets})
 	if err != nil {
 		return nil, fmt.Errorf("ADMIN_PASSWORD: %w", err)
 	}
@@ -281,7 +285,7 @@ func (s *service) export(c customer) error {
 	// A shutdown doesn't cancel this context, or a notice could be stored and never sent.
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	quota, err := s.node.Quota(ctx, plans[c.plan].quota, c.id)
+	quota, err := s.limiter.Quota(ctx, plans[c.plan].quota, c.id)
 	if err != nil {
 		return err
 	}
@@ -323,10 +327,9 @@ func importUsage(config cluster.Config, store store, input io.Reader) error {
 		return fmt.Errorf("found no running replica at SHOAL_SEEDS: %w", err)
 	}
 
-	s := &service{node, store}
 	var failures []error
 	for _, line := range lines {
-		if err := s.importLine(ctx, line); err != nil {
+		if err := importLine(ctx, node, store, line); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", strings.Join(line, ","), err))
 		}
 	}
@@ -334,12 +337,13 @@ func importUsage(config cluster.Config, store store, input io.Reader) error {
 	return errors.Join(failures...)
 }
 
-func (s *service) importLine(ctx context.Context, line []string) error {
-	c, customerErr := s.store.customerByID(ctx, strings.TrimSpace(line[0]))
+func importLine(ctx context.Context, node *cluster.Node, store store, line []string) error {
+	id := strings.TrimPrefix(line[0], "\ufeff") // a spreadsheet's file can begin with a byte order mark
+	c, customerErr := store.customerByID(ctx, strings.TrimSpace(id))
 	used, usedErr := strconv.ParseInt(strings.TrimSpace(line[1]), 10, 64)
 	asOf, timeErr := time.Parse(time.RFC3339, strings.TrimSpace(line[2]))
 	if err := errors.Join(customerErr, usedErr, timeErr); err != nil {
 		return err
 	}
-	return s.node.ImportQuota(ctx, plans[c.plan].quota, c.id, used, asOf)
+	return node.ImportQuota(ctx, plans[c.plan].quota, c.id, used, asOf)
 }

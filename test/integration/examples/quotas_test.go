@@ -94,8 +94,11 @@ func TestQuotasImportsWhatItCan(t *testing.T) {
 	badLines := []string{"nobody,1," + now, "globex,many," + now, "globex,1,today", "globex,1,2020-01-17T09:30:00Z"}
 
 	cmd := command(t, "quotas", []string{"SHOAL_BIND=" + program.FreeAddress(t), "SHOAL_SEEDS=" + bind}, "import")
-	cmd.Stdin = strings.NewReader(strings.Join(badLines, "\r\n") + "\r\nacme, 700, " + now)
+	cmd.Stdin = strings.NewReader("\ufeffacme, 600, " + now + "\r\n" + strings.Join(badLines, "\r\n") + "\r\nacme, 700, " + now)
 	_, err := program.Output(cmd)
+	if err != nil && strings.Contains(err.Error(), "acme") {
+		t.Errorf("the import ended with %v, want no error about acme", err)
+	}
 	for _, line := range badLines {
 		if err == nil || !strings.Contains(err.Error(), line+": ") {
 			t.Errorf("the import ended with %v, want an error about %s", err, line)
