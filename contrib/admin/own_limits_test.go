@@ -376,8 +376,12 @@ func TestLowerOwnLimitComesBeforeFirmVerdicts(t *testing.T) {
 		s.rules = append(s.rules, bucket.MustRule("own", "100/hour"))
 		ownlimit.Report(s.Context(), s.node, s.rules[55])
 		s.use(bucket.MustRule("own", "3/hour"), "acme", 3)
+		s.ask("POST", "/limit", form("rule", "plain9", "key", "acme", "limit", "20/hour", "until", "1h"))
 		page := s.lookUp("acme")
-		s.wantCards(page, "own plain: 3 used. Allowed if the customer has the usual 100 per hour.", "plain0 good")
+		s.wantCards(page, "own plain: 3 used. Allowed if the customer has the usual 100 per hour.", "plain9 good", "plain0 good")
+		s.ask("POST", "/block", form("rule", "plain8", "key", "acme", "until", "1s"))
+		s.wantCards(s.lookUp("acme"), "plain8 bad", "own plain")
+		time.Sleep(time.Minute)
 
 		page = s.browse("/peek", rowForm(page, "peek", "count:100 per 1 hour", "3"))
 		s.wantCards(page, "own bad: Only a check")

@@ -336,3 +336,14 @@ func TestChangeUnderAllPlansSaysSo(t *testing.T) {
 		s.wantNot(s.ask("POST", "/limit", change), allPlans)
 	})
 }
+
+func TestCutOfABurstWarnsWhereItDenies(t *testing.T) {
+	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
+		s.rules = []*bucket.Rule{bucket.MustRule("api", "100/day")}
+		s.use(s.rules[0], "acme", 50)
+		cut := form("rule", "api", "key", "acme", "limit", "100/day burst 10", "until", "1h")
+		s.want(s.browse("/limit", cut), "will be denied")
+		s.rules[0] = bucket.MustRule("api", "100/day; mode shadow")
+		s.wantNot(s.browse("/limit", cut), "will be denied")
+	})
+}

@@ -132,7 +132,7 @@ func (s scope) usedUpWarning(change bucket.Change, after []*bucket.Rule) string 
 		isSet, limits := judge.Touches(change, after[i]), after[i].Limits()
 		for j, u := range f.Usage.Limits {
 			isUsedUp := u.Used > limits[j].Capacity() || u.Used >= max(limits[j].Count, limits[j].Capacity()) // a small burst soon refills
-			if isSet[j] && isUsedUp && f.Usage.Waiting == 0 && after[i].Mode() == bucket.Enforce {
+			if isSet[j] && isUsedUp && after[i].Mode() == bucket.Enforce {
 				return fmt.Sprintf("the key has used %s, so it will be denied under %s.", format.Number(u.Used), format.Limit(limits[j]))
 			}
 		}
