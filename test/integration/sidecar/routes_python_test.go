@@ -80,7 +80,7 @@ func TestPythonManualOnUnixSockets(t *testing.T) {
 			dir, address := pythonManualProject(t, tt.code), fmt.Sprint("203.0.113.", i+1)
 			env := append(pythonEnv(t, s.api), "DJANGO_SETTINGS_MODULE=django_project")
 			start(t, dir, env, strings.Fields("python3 -m "+tt.command)...)
-			s.call(t, "/block", fmt.Sprintf(`{"rule": "api", "address": %q, "seconds": 3600}`, address), new(any))
+			s.call(t, "/block", fmt.Sprintf(`{"rule": "address", "address": %q, "seconds": 3600}`, address), new(any))
 			proxy := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 				return net.Dial("unix", filepath.Join(dir, "socket"))
 			}}}
