@@ -318,7 +318,9 @@ func TestCrowdPassesWithinItsDeadline(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			withLine(t, text, func(s *sim.Cluster, rule *bucket.Rule, key string) {
 				s.Net.SetLatency(time.Millisecond)
-				setup.Must(s, s.Replicas[0].Block(s.Context(), rule, key, tt.block))
+				if tt.block > 0 {
+					setup.Must(s, s.Replicas[0].Block(s.Context(), rule, key, tt.block))
+				}
 				if refused := offer(s, tt.calls, 0, tt.timeout, waitingFor(rule, key)); refused > 0 {
 					s.Errorf("%d of %d calls are refused, want 0", refused, tt.calls)
 				}
