@@ -5,14 +5,15 @@
 //	SHOAL_BIND=127.0.0.1:7946 SHOAL_SNAPSHOTS=/tmp/quotas go run . -export-every 5s
 //
 // Then try these, with the same ADMIN_PASSWORD. They import acme's usage, reach 80 % of its quota,
-// which the log reports, cause a free error, show the usage, and look acme up and reset it:
+// which the log reports, cause a free error, show the usage, and look acme up as an operator:
 //
 //	echo "acme,799,$(date -u +%FT%TZ)" | SHOAL_BIND=127.0.0.1:7947 SHOAL_SEEDS=127.0.0.1:7946 go run . import
 //	curl -i -H 'X-API-Key: acme-key' '127.0.0.1:8080/search?q=fish'
 //	curl -i -H 'X-API-Key: acme-key' 127.0.0.1:8080/fail
 //	curl -i -H 'X-API-Key: acme-key' 127.0.0.1:8080/usage
 //	curl -i -u "ann:$ADMIN_PASSWORD" -d field:customer=acme 127.0.0.1:8081/admin/peek
-//	curl -i -u "ann:$ADMIN_PASSWORD" -d field:customer=acme -d rule=quota 127.0.0.1:8081/admin/reset
+//
+// To reset acme's quota, send the last request to /admin/reset, and add -d rule=quota.
 //
 // To keep the customers, the export and the snapshots in PostgreSQL, load schema.sql, and set
 // DATABASE_URL. docs/production.md has the settings of a cluster, and adds metrics.

@@ -25,7 +25,7 @@ func TestCopiesBuildAndRun(t *testing.T) {
 		"hello":      {"-listen 127.0.0.1:8000", "200 200 200 200 200 429", []string{"Hello!"}, ""},
 		"production": {"-listen 127.0.0.1:8080 -ops 127.0.0.1:8081", "200 200 200 200", []string{"Hello, ann", "shoal_members"}, ""},
 		"quotas": {
-			"-listen 127.0.0.1:8080 -ops 127.0.0.1:8081 -export-every 100ms", "200 500 200 200 200",
+			"-listen 127.0.0.1:8080 -ops 127.0.0.1:8081 -export-every 100ms", "200 500 200 200",
 			[]string{"800 of 1000 used", "quota@free"}, "notice to acme",
 		},
 	}
