@@ -23,7 +23,7 @@ jobs:
   run:
     needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
