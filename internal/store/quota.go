@@ -34,7 +34,7 @@ func (s *Store) quota(sh *shard, k keyBuckets, r *Request, t limit.Time) Verdict
 	case period.Contains(time.Unix(r.AsOf, 0)):
 		b.isDirty = true
 		// Both sides of a split may import the count, and their merge must not add it up.
-		sh.recordLowering(r.Digest)
+		sh.recordDecrease(r.Digest)
 	}
 	s.write(sh, k, t)
 	return Verdict{Allowed: true, Remaining: used, Delay: time.Duration(period.Start.Unix()), ResetAfter: time.Duration(period.End.Unix())}

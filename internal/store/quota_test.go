@@ -9,7 +9,7 @@ import (
 
 // Only an import that raises a usage keeps its rule out of the sum after a split. A job that exports all
 // keys must not, even if it has to repeat its requests.
-func TestOnlyARaisedQuotaIsALowering(t *testing.T) {
+func TestOnlyARaisedQuotaIsADecrease(t *testing.T) {
 	rule, today := newRule(t, 0, specTable["calendar window"]), epoch/second
 	for name, tt := range map[string]struct {
 		tokens, asOf int64
@@ -23,8 +23,8 @@ func TestOnlyARaisedQuotaIsALowering(t *testing.T) {
 		s, key := newStore(0), digest("acme")
 		take(t, s, rule, "acme", 3, 0)
 		ask(t, s, store.Request{Op: store.Quota, Rule: rule, Digest: key, Tokens: tt.tokens, AsOf: tt.asOf, IsRetry: true}, 0)
-		if got := s.Lowerings(key.Partition()); len(got) != tt.want {
-			t.Errorf("after %s, Lowerings() = %v, want %d", name, got, tt.want)
+		if got := s.Decreases(key.Partition()); len(got) != tt.want {
+			t.Errorf("after %s, Decreases() = %v, want %d", name, got, tt.want)
 		}
 	}
 }

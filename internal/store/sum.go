@@ -50,16 +50,16 @@ func (s *Store) Plus(partition int, a, b DatedCopy, now clock.Instant) []byte {
 }
 
 // Raise raises each stored bucket to its usage in sum, a result of Plus. It leaves out the rules
-// with a Lowering since the given time. Like Merge, it bypasses Changes.
+// with a Decrease since the given time. Like Merge, it bypasses Changes.
 func (s *Store) Raise(partition int, sum []byte, since, now clock.Instant) {
 	// The only possible error is that a log has no room to grow, and Stats counts that.
 	_ = s.applyCopy(partition, sum, now, now, func(sh *shard, records []record) {
-		t, lowerings := s.Time(sh.latest), sh.lowerings(partition)
+		t, decreases := s.Time(sh.latest), sh.decreases(partition)
 		for i := range records {
 			r := &records[i]
 			stored := s.load(sh, sh.find(r.id))
 			isHigher := !stored.IsFull(t.Now) && r.bucket().Used(t) > stored.Used(t)
-			if isHigher && !lowerings.hasSince(r.id, since) {
+			if isHigher && !decreases.hasSince(r.id, since) {
 				s.replace(sh, r.id, r.bucket(), 0, t.Now)
 			}
 		}
@@ -76,10 +76,10 @@ func (s *Store) Rebase(partition int, c, base DatedCopy, since, now clock.Instan
 	}
 	var w recordWriter
 	err := s.applyCopy(partition, c.Buckets, c.Made, now, func(sh *shard, records []record) {
-		t, lowerings := s.Time(sh.latest), sh.lowerings(partition)
+		t, decreases := s.Time(sh.latest), sh.decreases(partition)
 		for _, r := range records {
 			stored, base := s.load(sh, sh.find(r.id)), bases[r.id]
-			if lowerings.hasSince(r.id, since) && stored.Used(t) < base.Used(t) {
+			if decreases.hasSince(r.id, since) && stored.Used(t) < base.Used(t) {
 				rebased := rebase(r.bucket(), base, stored, t)
 				r.part, r.state = rebased.Part, rebased.State
 			}

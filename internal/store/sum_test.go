@@ -20,7 +20,7 @@ func datedCopy(s *store.Store, now int64) store.DatedCopy {
 // addBranch adds to trunk what branch has beyond base, unless the rule was lowered since a time.
 func addBranch(trunk, branch *store.Store, base store.DatedCopy, since, now int64) {
 	partition, at := alice.Partition(), clock.Instant(now)
-	trunk.MergeLowerings(partition, branch.Lowerings(partition))
+	trunk.MergeDecreases(partition, branch.Decreases(partition))
 	charges := store.DatedCopy{Buckets: trunk.Minus(partition, datedCopy(branch, now), base, at), Made: at}
 	trunk.Raise(partition, trunk.Plus(partition, datedCopy(trunk, now), charges, at), clock.Instant(since), at)
 }
@@ -181,21 +181,21 @@ func TestRetryRulesOutSum(t *testing.T) {
 	}
 }
 
-func TestLoweringsAreBounded(t *testing.T) {
+func TestDecreasesAreBounded(t *testing.T) {
 	const rules = 1000
 	s := newStore(0)
 	for tag := range uint64(rules) {
-		s.RecordLowering(store.Digest{Hi: alice.Hi, Lo: alice.Lo + tag<<32}, clock.Instant(int64(tag)*minute))
+		s.RecordDecrease(store.Digest{Hi: alice.Hi, Lo: alice.Lo + tag<<32}, clock.Instant(int64(tag)*minute))
 	}
-	if l := s.Lowerings(alice.Partition()); len(l) > 16 || l[0].Time > l[len(l)-1].Time {
-		t.Errorf("Lowerings() = %v, want at most 16, and the oldest first", l)
+	if l := s.Decreases(alice.Partition()); len(l) > 16 || l[0].Time > l[len(l)-1].Time {
+		t.Errorf("Decreases() = %v, want at most 16, and the oldest first", l)
 	}
 	rule, branch := newRule(t, 0, specTable["fixed window"]), newStore(0)
 	take(t, s, rule, "alice", 2, rules*minute)
 	take(t, branch, rule, "alice", 1, rules*minute)
 	addBranch(s, branch, store.DatedCopy{}, 0, rules*minute)
 	if got := left(t, s, rule, "alice", rules*minute); got != 8 {
-		t.Errorf("%d tokens are left after the oldest lowering was displaced, want 8", got)
+		t.Errorf("%d tokens are left after the oldest decrease was displaced, want 8", got)
 	}
 }
 

@@ -94,8 +94,8 @@ func (t *trial) checkOwnerAnswers(c *call) {
 // flight when a fault struck may count more than once. With refunds, the larger count of a merge may
 // be one that lacks them.
 func (t *trial) checkNothingInvented() {
-	isLowering := func(c *call) bool { return c.tokens < 0 || c.other != nil }
-	if !t.isCountable() || slices.ContainsFunc(t.calls, isLowering) {
+	isDecrease := func(c *call) bool { return c.tokens < 0 || c.other != nil }
+	if !t.isCountable() || slices.ContainsFunc(t.calls, isDecrease) {
 		return
 	}
 	l, audit := t.limit(), t.calls[len(t.calls)-1]

@@ -6,7 +6,7 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file converts lineages and lowerings to and from protobuf. Times travel as ages.
+// This file converts lineages and decreases to and from protobuf. Times travel as ages.
 
 func encodeLineage(l *talliedLineage, now clock.Instant) *pb.Lineage {
 	if l == nil {
@@ -50,16 +50,16 @@ func decodeLineage(w *pb.Lineage, now clock.Instant) *talliedLineage {
 	return l
 }
 
-func encodeLowerings(all store.Lowerings, now clock.Instant) (w []*pb.Lowering) {
+func encodeDecreases(all store.Decreases, now clock.Instant) (w []*pb.Lowering) {
 	for _, l := range all {
 		w = append(w, &pb.Lowering{Rule: l.Rule, Age: int64(now.Sub(l.Time))})
 	}
 	return w
 }
 
-func decodeLowerings(w []*pb.Lowering, now clock.Instant) (all store.Lowerings) {
+func decodeDecreases(w []*pb.Lowering, now clock.Instant) (all store.Decreases) {
 	for _, l := range w {
-		all = append(all, store.Lowering{Rule: l.Rule, Time: now.Add(-decodeAge(l.Age))})
+		all = append(all, store.Decrease{Rule: l.Rule, Time: now.Add(-decodeAge(l.Age))})
 	}
 	return all
 }

@@ -26,9 +26,9 @@ func TestRandomSplits(t *testing.T) {
 	}
 }
 
-// TestRandomLowerings adds resets, refunds and reservations to a split with further faults.
+// TestRandomDecreases adds resets, refunds and reservations to a split with further faults.
 // Afterwards the count is at most the true usage, or the largest count of a side.
-func TestRandomLowerings(t *testing.T) {
+func TestRandomDecreases(t *testing.T) {
 	t.Parallel()
 	for seed := range splitScripts() {
 		s := newSplitScript(seed)
@@ -40,7 +40,7 @@ func TestRandomLowerings(t *testing.T) {
 		}
 		s.lowerDuringSplit()
 		s.tellSides(s.ring)
-		s.line("run 5s") // a lowering that is in no copy yet is still in flight
+		s.line("run 5s") // a decrease that is in no copy yet is still in flight
 		s.afterStep()
 		most := max(largest, s.total)
 		s.heal()

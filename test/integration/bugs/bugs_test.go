@@ -148,7 +148,7 @@ var bugs = []bug{
 	{
 		"a sum ignores refunds and resets", partition + "sum.go",
 		"sum.usage.Buckets, sum.since,", "sum.usage.Buckets, clock.Never,",
-		"cluster/internal/partition", "TestRandomLowerings",
+		"cluster/internal/partition", "TestRandomDecreases",
 	},
 	{
 		"a sum adds a report that both sides have charged", partition + "sum.go",
