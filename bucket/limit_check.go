@@ -11,6 +11,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/shorten"
 )
 
+// newAlgorithmNote accompanies advice to change the algorithm, which identifies the buckets of a limit
+// that has no name.
+const newAlgorithmNote = " (an unnamed limit starts at zero when its algorithm changes)"
+
 // problems explains what is wrong with the limit, with a remedy. Package limit decides whether a
 // limit is valid, but its errors are for programmers.
 func (l Limit) problems() []string {
@@ -25,7 +29,11 @@ func (l Limit) problems() []string {
 		reasons = append(reasons, fmt.Sprintf("%s with a capacity of %d needs more than 146 years to become full", l.appendRate(nil), l.Capacity()))
 		return []string{strings.Join(reasons, "; ") + "; write a shorter period or a smaller burst"}
 	}
-	return []string{strings.Join(reasons, "; ") + "; write " + strings.Replace(similar.text(), " per 1 ", "/", 1)}
+	why := strings.Join(reasons, "; ")
+	if similar.Algorithm != l.Algorithm && l.Name == "" {
+		why += newAlgorithmNote
+	}
+	return []string{why + "; write " + strings.Replace(similar.text(), " per 1 ", "/", 1)}
 }
 
 func (l Limit) isValid() bool {

@@ -142,7 +142,7 @@ func TestIdentities(t *testing.T) {
 			t.Errorf("a new limit has the identity %#x of an old one", id)
 		}
 	}
-	if _, err := bucket.ParseRule("r", "5/second; 9/second burst 1"); err == nil || !strings.Contains(err.Error(), "name one of them") {
+	if _, err := bucket.ParseRule("r", "5/second; 9/second burst 1"); err == nil || !strings.Contains(err.Error(), "name the new one") {
 		t.Errorf("two limits with one identity: %v", err)
 	}
 	slices.Sort(base)

@@ -30,7 +30,7 @@ func checkLimits(rule *bucket.Rule) error {
 	case opaque.IsConcurrent(rule):
 		return errors.New("its descriptors get an error, because Envoy doesn't report when a request ends; use a rate limit")
 	case slices.ContainsFunc(rule.Limits(), isLeaky):
-		return errors.New("a request that would have to wait is denied, because Envoy has no queue; remove leaky")
+		return errors.New("a request that would have to wait is denied, because Envoy has no queue; remove leaky (an unnamed limit starts at zero when its algorithm changes)")
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func keysWithoutValue(name string) (keys []string) {
 // that an exception for text covers.
 func checkExceptionKey(keys []string, text string) error {
 	if len(keys) == 0 && text != "" {
-		return errors.New("each key in the rule's name has a value, so all descriptors share one bucket; remove a value from the name")
+		return errors.New("each key in the rule's name has a value, so all descriptors share one bucket; remove a value from the name (a renamed rule starts at zero)")
 	}
 	if exception.Network(text).IsValid() {
 		if len(keys) == 1 {

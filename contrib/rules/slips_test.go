@@ -101,7 +101,7 @@ func TestPlansNameTheirQuotasAlike(t *testing.T) {
 		"other: " + unnamed:                           false,
 	} {
 		_, err := rules.Parse("f", []byte("rules:\n  api: 9/day calendar; "+named+"\n  "+rest))
-		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "write quota = before both") {
+		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "keep the spelling that is in use") {
 			t.Errorf("Parse(%q beside a named quota) = %v, want it refused: %t", rest, err, isRefused)
 		}
 	}

@@ -18,9 +18,10 @@ func QuotaIndex(rule *bucket.Rule) (int, error) {
 	case named >= 0 && limits[named].Calendar:
 		return named, nil
 	case named >= 0 || first < 0:
-		return 0, fmt.Errorf("%w: %q needs a limit that follows the calendar, such as quota = 1000/month calendar", bucket.ErrNoQuota, rule.FullName())
+		return 0, fmt.Errorf("%w: %q needs a limit that follows the calendar, such as quota = 1000/month calendar; "+
+			"a limit in use starts at zero if that changes its name or its period, or the algorithm of an unnamed one", bucket.ErrNoQuota, rule.FullName())
 	case slices.ContainsFunc(limits[first+1:], isCalendar):
-		return 0, fmt.Errorf("%w: %q has several calendar limits, so one needs the name quota", bucket.ErrNoQuota, rule.FullName())
+		return 0, fmt.Errorf("%w: %q has several calendar limits, so one needs the name quota; a limit in use starts at zero when it gets that name", bucket.ErrNoQuota, rule.FullName())
 	}
 	return first, nil
 }
