@@ -166,13 +166,13 @@ func TestAnUnansweredReportEndsTheAllowanceUntilTheOwnerAnswers(t *testing.T) {
 	}
 }
 
-func TestAFullTableForgetsNoTightKey(t *testing.T) {
+func TestAFullTableForgetsNoKeyNearItsLimit(t *testing.T) {
 	table := newTable(2, 1, 2)
 	request := func(i uint64) *store.Request { return take(api, store.Digest{Hi: i, Lo: i}, 1) }
 	for i := range uint64(2 * MaxKeys) {
 		table.ObserveBlock(request(i).Digest, time.Hour, 1)
 		if i == 10_000 && table.Admit(request(i+1), 2) == nil {
-			t.Error("tight keys have made another key tight")
+			t.Error("keys near their limits have taken the allowance of another key")
 		}
 	}
 	for i := range uint64(2 * MaxKeys) {

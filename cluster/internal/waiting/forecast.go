@@ -60,8 +60,8 @@ func (f forecast) isPaced() bool {
 // wait returns the time until the call would get its turn.
 func (f forecast) wait() time.Duration { return max(f.RetryAfter, f.Delay) }
 
-// savedCalls returns how many further calls could leave at once.
-func (f forecast) savedCalls() int64 {
+// availableCalls returns how many further calls could leave at once.
+func (f forecast) availableCalls() int64 {
 	if f.Limit.Algorithm == bucket.LeakyBucket { // Remaining counts the free places in its queue
 		return 0
 	}
@@ -78,10 +78,10 @@ func (f forecast) callInterval() time.Duration { return min(timeFor(f.Limit, f.t
 // only after its start. If all workers started at once, all would be halfway when the quota ends. So
 // the saved tokens are spread over a few seconds, and the starts slow down as they run out.
 func (f forecast) jobInterval() time.Duration {
-	if f.savedCalls() == 0 {
+	if f.availableCalls() == 0 {
 		return f.callInterval()
 	}
-	return min(f.callInterval(), releaseInterval/time.Duration(f.savedCalls()))
+	return min(f.callInterval(), releaseInterval/time.Duration(f.availableCalls()))
 }
 
 // shortQueue returns the length of the longest queue of calls behind which a job may start.

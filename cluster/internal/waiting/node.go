@@ -25,8 +25,8 @@ type Node interface {
 	Refund(ctx context.Context, receipt bucket.Receipt) error
 	// IsBlocked returns false if no override blocks the key, and neither owner nor standby answers.
 	IsBlocked(ctx context.Context, c bucket.Charge) (bool, error)
-	// TakeBeside takes tokens under another rule, from a bucket that lies beside those of c and has the number.
-	TakeBeside(ctx context.Context, c bucket.Charge, number uint64, rule *bucket.Rule, tokens int64) (bucket.Decision, error)
+	// TakeAuxiliary takes tokens under another rule, from a bucket that lies beside those of c and has the number.
+	TakeAuxiliary(ctx context.Context, c bucket.Charge, number uint64, rule *bucket.Rule, tokens int64) (bucket.Decision, error)
 
 	InForce(rule *bucket.Rule, key string) *bucket.Rule
 	// OverridesChanged is closed at the next change of the overrides, and Closing when the node begins to close.

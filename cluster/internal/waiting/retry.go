@@ -27,7 +27,7 @@ func (w *waiter) askAgainAfter(a *Answer) time.Duration {
 		return min(turn, pollInterval)
 	}
 	isBucket := a.Limit.Algorithm == bucket.TokenBucket || a.Limit.Algorithm == bucket.LeakyBucket
-	if lead := w.lead(a.Limit); isBucket && turn > lead {
+	if lead := w.leadTime(a.Limit); isBucket && turn > lead {
 		// A turn doesn't come closer while the callers ahead wait for a window. Without a pause, this one would spin.
 		turn = max(turn-lead, min(lead, minLead))
 	}
@@ -45,12 +45,12 @@ func (w *waiter) askAgainAfter(a *Answer) time.Duration {
 // minLead and maxLead bound the lead.
 const minLead, maxLead = 5 * time.Millisecond, 25 * time.Millisecond
 
-// lead returns how long before its turn under a bucket the caller should book it. That makes up for a late timer,
+// leadTime returns how long before its turn under a bucket the caller should book it. That makes up for a late timer,
 // and for refunds that bring the turn forward, unless the bucket has room to keep the tokens meanwhile.
 //
 // In an overload, callers hang up at about their turn. A booked turn then comes back only if it is the last. So
 // the lead is short, and at most the time from one turn to the next.
-func (w *waiter) lead(l bucket.Limit) time.Duration {
+func (w *waiter) leadTime(l bucket.Limit) time.Duration {
 	mayBook := w.caller() == store.Waits && opaque.Rule(w.inForce).Compiled.AllowsDebt()
 	if !mayBook {
 		return 0
