@@ -8,30 +8,34 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// A backlog belongs in the job queue, not in the limiter. Suppose that 300 workers start jobs of
-// three calls, under 10 calls a second. Each call waits 30 s, so every job runs out of time before
-// its last call and starts again. The whole limit goes into calls that are thrown away.
+// A backlog of jobs should wait in the user's job queue, not in the limiter. Suppose that 300
+// workers start jobs that each make three calls to a provider, which allows 10 calls a second. Each
+// call waits 30 s for its turn, so a job with a timeout of a minute fails before its last call, and
+// starts again. The whole limit goes into calls whose results are thrown away.
 //
-// So a job asks before it starts, and AdmitJob keeps the queue of calls short, in three steps:
+// So a job calls AdmitJob before it starts, and AdmitJob keeps the key's wait queue short, in three
+// steps:
 //
 //  1. It spaces the starts. Otherwise all workers would see the same free token.
-//  2. It starts a job only behind a short queue of calls, so that the running jobs finish first.
-//  3. It gives every other job a time to come back, at the pace of the calls. With random delays,
+//  2. It starts a job only if few calls are waiting, so that the running jobs finish first.
+//  3. It postpones all other jobs, and spaces their returns like the calls. With random delays,
 //     the provider would be idle at the end of a backlog, and most tries would be in vain.
 
 const (
 	// maxStartDelay is about the longest time that a job waits for its start. Job queues release
-	// postponed jobs in batches, every 5 s, and a batch must keep the provider busy until the next.
+	// postponed jobs in batches, every 5 s, and the jobs of one batch must keep the provider busy
+	// until the next batch.
 	maxStartDelay = 6 * time.Second
 	// maxReturnDelay is how far ahead the returns of jobs are booked. A postponed job can't be
 	// recalled, so this is also how long a backlog takes to notice a higher limit.
 	maxReturnDelay = 5 * time.Minute
-	// minJobDelay and maxJobDelay bound the delay of a postponed job. It comes back within an hour
-	// because an operator may raise or reset a used-up quota.
+	// minJobDelay and maxJobDelay bound the delay of a postponed job. The job comes back within an
+	// hour even if a monthly quota is used up, because an operator may raise or reset the quota.
 	minJobDelay, maxJobDelay = time.Second, time.Hour
 )
 
-// AdmitJob implements cluster.Node.AdmitJob. c has the tokens of one call, at least 1.
+// AdmitJob implements cluster.Node.AdmitJob. c.Tokens is the cost of one of the job's calls, at
+// least 1.
 func AdmitJob(ctx context.Context, n Node, c bucket.Charge) (time.Duration, error) {
 	j := job{n, c}
 	d, err := j.admit(ctx)
@@ -47,14 +51,14 @@ type job struct {
 	bucket.Charge
 }
 
-// admit takes the three steps. If the Decision is Allowed, the job can start. Otherwise it should
-// come back after RetryAfter.
+// admit takes the three steps that are listed at the top of this file. If the Decision is Allowed,
+// the job can start. Otherwise it should come back after RetryAfter.
 func (j *job) admit(ctx context.Context) (d bucket.Decision, err error) {
 	f, err := j.peek(ctx)
 	if err != nil || !f.isPaced() {
 		return f.Decision, err
 	}
-	if f.wait() > maxStartDelay+f.shortQueue() { // the queue would still be long at the start
+	if f.wait() > maxStartDelay+f.shortQueue() { // the wait queue would still be long at the latest start
 		return j.postpone(ctx, f)
 	}
 
@@ -81,8 +85,8 @@ func (j *job) admit(ctx context.Context) (d bucket.Decision, err error) {
 	return j.postpone(ctx, f)
 }
 
-// capByDeadline caps a wait at a third of the time to the deadline of ctx. The job needs the rest
-// for its calls.
+// capByDeadline caps a wait at a third of the time to the deadline of ctx. The job needs the other
+// two thirds for its calls.
 func capByDeadline(ctx context.Context, wait time.Duration) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -95,7 +99,9 @@ func capByDeadline(ctx context.Context, wait time.Duration) time.Duration {
 func (j *job) postpone(ctx context.Context, f forecast) (bucket.Decision, error) {
 	delay, isBooked, err := j.book(ctx, returns, min(f.jobInterval(), maxReturnDelay), maxReturnDelay)
 	if !isBooked {
-		// Other jobs will keep the provider busy. Come back while they do, but not with all the rest.
+		// The schedule of returns is full, so other jobs will keep the provider busy for
+		// maxReturnDelay. Come back before they are done, at a random time, or all jobs without a
+		// booking would return together.
 		delay = maxReturnDelay/2 + rand.N(maxReturnDelay/2)
 	}
 	return bucket.Decision{RetryAfter: max(delay, f.wait())}, err

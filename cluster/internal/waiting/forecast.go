@@ -12,18 +12,20 @@ const (
 	// releaseInterval is how often a job queue looks for postponed jobs that are due. River and asynq
 	// both do so every 5 s.
 	releaseInterval = 5 * time.Second
-	// queueMargin is the time by which a short queue may exceed one call. It keeps the provider busy
-	// while a job that has just started is on its way to its first call.
+	// queueMargin is added to the interval between two calls in shortQueue. With the margin, the next
+	// job starts before the wait queue is empty, which keeps the provider busy while a job that has
+	// just started is on its way to its first call.
 	queueMargin = 250 * time.Millisecond
 )
 
-// forecast is what a job's first call would meet if the job started now.
+// forecast is the answer that a job's first call would get if the job started now.
 type forecast struct {
-	Answer       // of a Peek
-	tokens int64 // of one call
+	Answer       // the answer to a Peek
+	tokens int64 // the cost of one call
 }
 
-// peek asks the key's owner for a forecast. It returns the error of Wait if no call would get a turn.
+// peek asks the key's owner for a forecast. Like Wait, it returns bucket.ErrNever if a call can
+// never pass, and bucket.ErrClosed if the node is closing.
 func (j *job) peek(ctx context.Context) (f forecast, err error) {
 	f.tokens = j.Tokens
 	rule := j.node.InForce(j.Rule, j.Key)
@@ -41,11 +43,13 @@ func (j *job) peek(ctx context.Context) (f forecast, err error) {
 	return f, err
 }
 
-// isPaced reports whether the rate of a limit decides when jobs can start. If not, the Decision
-// applies to all jobs alike: they start, or they come back when the denial ends.
+// isPaced reports whether jobs should be spaced at the rate of the limit. If not, the Decision
+// applies to all jobs alike: they all start, or they all come back when the denial ends.
 //
-// A provider asks for a pause of 20 s, under 20,000 calls a day. If the jobs came back at that rate,
-// one every 4 s, the pause would cost minutes, although most of the quota is left.
+// Jobs aren't spaced after a block, a penalty or a denial by the failure policy. Suppose that a key
+// with 20,000 calls a day is blocked for 20 s, because the provider has asked for a pause. If the
+// jobs came back at the limit's rate, one every 4 s, the pause would delay them for minutes,
+// although most of the quota is left.
 func (f forecast) isPaced() bool {
 	if f.Path == bucket.PathNone { // the rule isn't enforced, or the limiter has panicked
 		return false
@@ -54,15 +58,16 @@ func (f forecast) isPaced() bool {
 	case bucket.ByBlock, bucket.ByPenalty, bucket.ByPolicy:
 		return false
 	}
-	return f.Limit.Count > 0 // an override may have lowered it to 0 for a while
+	return f.Limit.Count > 0 // a limit that an override has set to 0 has no rate
 }
 
 // wait returns the time until the call would get its turn.
 func (f forecast) wait() time.Duration { return max(f.RetryAfter, f.Delay) }
 
-// availableCalls returns how many further calls could leave at once.
+// availableCalls returns how many calls could pass without waiting, besides the call of the
+// forecast.
 func (f forecast) availableCalls() int64 {
-	if f.Limit.Algorithm == bucket.LeakyBucket { // Remaining counts the free places in its queue
+	if f.Limit.Algorithm == bucket.LeakyBucket { // its Remaining is room to wait in, not calls that may pass now
 		return 0
 	}
 	return f.Remaining / f.tokens
@@ -72,11 +77,14 @@ func (f forecast) availableCalls() int64 {
 // most an hour.
 func (f forecast) callInterval() time.Duration { return min(timeFor(f.Limit, f.tokens), maxWait) }
 
-// jobInterval returns the time between two jobs: that between two calls, or less if tokens are saved.
+// jobInterval returns the time between the starts of two jobs. That is callInterval, or less if the
+// bucket has tokens for further calls.
 //
-// A fresh quota has 10,000 tokens, which jobs may use as fast as they can. But a job's calls show
-// only after its start. If all workers started at once, all would be halfway when the quota ends. So
-// the saved tokens are spread over a few seconds, and the starts slow down as they run out.
+// Suppose that a fresh quota has 10,000 tokens, which jobs may use as fast as they can. The
+// forecast doesn't show the calls that running jobs have yet to make. If all workers started at
+// once, all jobs would be half done when the quota runs out. So the starts are spaced such that the
+// available tokens would last for releaseInterval, at one token for each job: 0.5 ms apart with
+// 10,000 tokens left, and 0.5 s apart with 10.
 func (f forecast) jobInterval() time.Duration {
 	if f.availableCalls() == 0 {
 		return f.callInterval()
@@ -84,7 +92,8 @@ func (f forecast) jobInterval() time.Duration {
 	return min(f.callInterval(), releaseInterval/time.Duration(f.availableCalls()))
 }
 
-// shortQueue returns the length of the longest queue of calls behind which a job may start.
+// shortQueue returns the longest time that a job's first call may have to wait, if the job is to
+// start.
 func (f forecast) shortQueue() time.Duration {
 	return min(f.callInterval()+queueMargin, releaseInterval)
 }

@@ -8,10 +8,11 @@ import (
 )
 
 // A jobSchedule gives the jobs of one key consecutive spans of time, across all replicas. It is a leaky
-// bucket whose tokens are microseconds, so the Delay of a Take is the beginning of a span.
+// bucket whose tokens are microseconds, so the Delay of a Take is the time until the job's span begins. If
+// three jobs each book 100 ms in an empty schedule, their delays are 0, 100 ms and 200 ms.
 //
-// A jobSchedule counts none of the rule's tokens, and is empty again within minutes. So a reset, a
-// pause or an override needn't change it, and users never see it.
+// A schedule is separate from the buckets of the user's rule, and is empty again within minutes. So a reset,
+// a block or an override needn't change it, and users never see it.
 type jobSchedule uint64
 
 // The schedules of a key. Replicas of different versions share them, so the numbers must not change.
@@ -20,8 +21,9 @@ const (
 	returns jobSchedule = 2 // when postponed jobs come back
 )
 
-// capacityStep is the unit to which the capacity of a jobSchedule is rounded up. Owners and streams
-// remember each distinct limit, so there must be few.
+// capacityStep is the unit to which the capacity of a schedule's bucket is rounded up. Each capacity makes a
+// different limit, and owners and the connections between replicas keep a table of all limits in use.
+// Rounding keeps those tables small.
 const capacityStep = 100 * time.Millisecond
 
 // book books the next span of the given length, and returns the time until it begins. It books

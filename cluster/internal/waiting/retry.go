@@ -13,14 +13,15 @@ import (
 
 // This file decides when a caller that was denied asks again.
 
-// pollInterval is how soon a caller notices a changed rule or a lifted block.
+// pollInterval is how often a caller asks again if its turn may come at any time, as when a block is lifted.
 const pollInterval = time.Second
 
-// askAgainAfter returns the time from a request that was denied to the next one. Counted from the request
-// instead of its answer, it brings the next one to the owner on time, however far away that is.
+// askAgainAfter returns the time from a request that was denied to the caller's next request. The time counts
+// from when the denied request was sent, not from its answer. Both requests take equally long to reach the
+// owner, so the second one arrives on time, however far away the owner is.
 func (w *waiter) askAgainAfter(a *Answer) time.Duration {
 	turn := a.RetryAfter
-	if !a.HasPlace { // nothing spaces such callers, and they must not come back together
+	if !a.HasPlace { // add jitter: callers outside the wait queue all get the same RetryAfter
 		return min(turn, pollInterval) + rand.N(min(pollInterval, w.deadline.budget(true))/4+1)
 	}
 	if a.Reason == bucket.ByBlock {
@@ -28,11 +29,14 @@ func (w *waiter) askAgainAfter(a *Answer) time.Duration {
 	}
 	isBucket := a.Limit.Algorithm == bucket.TokenBucket || a.Limit.Algorithm == bucket.LeakyBucket
 	if lead := w.leadTime(a.Limit); isBucket && turn > lead {
-		// A turn doesn't come closer while the callers ahead wait for a window. Without a pause, this one would spin.
+		// Ask early by the lead time, but sleep for a moment in any case. While the callers ahead wait for
+		// another limit's window to end, this caller's turn can stay just beyond the lead time, and it would ask
+		// in a busy loop.
 		turn = max(turn-lead, min(lead, minLead))
 	}
 	after := min(turn, store.RenewAfter)
-	// Higher costs are often settled for less, which brings the turn forward.
+	// A cost above 1 is often an estimate. If earlier callers settle theirs for less, the turn comes sooner
+	// than promised, so such a caller asks again after a part of the wait.
 	switch {
 	case w.Tokens <= 1:
 		return after
@@ -42,14 +46,17 @@ func (w *waiter) askAgainAfter(a *Answer) time.Duration {
 	return min(after, max(a.Limit.Per/8, turn/2))
 }
 
-// minLead and maxLead bound the lead.
+// minLead and maxLead bound the result of leadTime.
 const minLead, maxLead = 5 * time.Millisecond, 25 * time.Millisecond
 
-// leadTime returns how long before its turn under a bucket the caller should book it. That makes up for a late timer,
-// and for refunds that bring the turn forward, unless the bucket has room to keep the tokens meanwhile.
+// leadTime returns how long before its turn the caller should ask to book the turn, under a token bucket or a
+// leaky bucket. A caller that asked exactly at its turn would often be late, because timers fire late and
+// refunds bring turns forward. Meanwhile a full bucket gains no tokens, so the key would fall short of its
+// rate. A token bucket with a larger burst keeps those tokens, and needs less lead time or none.
 //
-// In an overload, callers hang up at about their turn. A booked turn then comes back only if it is the last. So
-// the lead is short, and at most the time from one turn to the next.
+// The lead time is short because booking charges the tokens. In an overload, many callers give up just before
+// their turn, and a booked turn can be refunded only while no later turn is booked. So the lead time is the
+// time from one turn to the next, clamped to minLead and maxLead.
 func (w *waiter) leadTime(l bucket.Limit) time.Duration {
 	mayBook := w.caller() == store.Waits && opaque.Rule(w.inForce).Compiled.AllowsDebt()
 	if !mayBook {
@@ -73,7 +80,8 @@ func (w *waiter) sleepUnlessChanged(ctx context.Context, until time.Time) error 
 		if err := sleep(ctx, w.node, time.Until(until), w.overrides); err != nil || !time.Now().Before(until) {
 			return err
 		}
-		// The change wakes all callers of this replica. If they asked at once, some would get the failure policy.
+		// A change of the overrides wakes all waiting callers of this replica, so add jitter. If thousands asked
+		// the owner at once, some would get no answer in time, and the failure policy would decide for them.
 		if err := sleep(ctx, w.node, min(time.Until(until), rand.N(pollInterval)), nil); err != nil {
 			return err
 		}
