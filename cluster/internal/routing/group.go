@@ -8,8 +8,9 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// This file makes the first try of a Take or a Peek, for any number of keys in one goroutine. Usually
-// all owners decide in time. Otherwise Forward goes on where the first try has stopped.
+// This file sends Takes and Peeks to their owners for the first time, for any number of keys in one
+// goroutine. Usually all owners answer in time, and Forward only reads the answers. Otherwise
+// Forward continues with retries and hedged requests.
 
 // A Group sends several requests to their owners. Add each request, call Ask once, and then pass each
 // request to Forward. A Group is not safe for concurrent use.
@@ -54,8 +55,9 @@ func (g *Group) Add(r *Pending) {
 	r.first = firstTry{ex, g.sentAt, g.timeout}
 }
 
-// Ask sends the requests, and waits for the owners' verdicts. It stops waiting as soon as one request
-// needs another try or a hedged request, which must not wait for the answers to the others.
+// Ask sends the requests, and waits for the owners' verdicts. It returns early as soon as one
+// request needs a retry or a hedged request. If that request had to wait for the other answers
+// first, it could run out of time.
 func (g *Group) Ask(ctx context.Context) {
 	defer g.router.batches.Put(g.batch)
 	g.batch.Send()

@@ -13,7 +13,8 @@ import (
 
 // This file reaches other replicas for the packages that have messages of their own, such as slots.
 
-// Call sends a call to another replica. The timeout grows if either side is overloaded.
+// Call sends a message of the given pb.CallKind to another replica, and returns its answer. The
+// timeout grows if either side is overloaded.
 func (rt *Router) Call(ctx context.Context, to replica.Incarnation, kind uint8, payload []byte, timeout time.Duration) ([]byte, error) {
 	m := rt.member(to)
 	if m == nil || m.Peer == nil {

@@ -5,9 +5,10 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// Serve answers a request if this replica owns the partition. A hedged request is first relayed to
-// the owner, and decided from this replica's copy only if the owner doesn't answer. In all other
-// cases the requester is redirected to the owner that this replica knows.
+// Serve answers another replica's request if this replica owns the partition. Otherwise a hedged
+// request, which was sent here because the owner is slow, is first relayed to the owner, and
+// decided from this replica's copy only if the owner doesn't answer. In all other cases the
+// requester is redirected to the owner that this replica knows.
 func (rt *Router) Serve(ex *transport.Exchange, now clock.Instant) (relayTo *transport.Peer) {
 	if rt.trustsOwnership(now) && rt.Ownership.DecideForPeer(ex, now) {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// This file admits requests by slack, and delivers their reports.
+// This file admits requests from this replica's share of a rule's slack, its allowance, and sends
+// the reports that tell the owners of those charges; see package slack.
 
 // admitBySlack admits the request if its tokens fit this replica's allowance.
 func (rt *Router) admitBySlack(r *Pending, rule *bucket.Rule) (a Answer, ok bool) {
@@ -50,8 +51,8 @@ func (rt *Router) SendReports(ctx context.Context, owner replica.Incarnation, re
 			repeat() // doesn't block, because the node has stopped
 		}
 	}
-	// Retry unsent reports sequentially. They keep coming while the owner is silent, so goroutines
-	// for them would pile up.
+	// Retry the unsent reports one after another; no owner can have charged them. While the owner is
+	// silent, every batch ends up here, so a goroutine for each report would pile up.
 	for _, r := range unsent {
 		rt.newForwarder(r.Request(), asked).retryReport(ctx, r)
 	}
