@@ -5,8 +5,10 @@ import (
 	"time"
 )
 
-// WithoutCancel is like context.WithoutCancel, but its result still asks ctx for Done. That is how a
-// stream of contrib/httpapi learns that a call is about to wait, and goes on with the next one.
+// WithoutCancel is like context.WithoutCancel, but the Done method of its result still calls
+// ctx.Done, and discards the channel. Package contrib/httpapi depends on that. It serves the calls
+// of a client's stream one after another, and takes a call of Done as the sign that the current
+// call is about to block. It then serves the next calls in another goroutine.
 func WithoutCancel(ctx context.Context) context.Context { return uncancelable{ctx} }
 
 type uncancelable struct{ context.Context }

@@ -1,5 +1,5 @@
-// Package inforce finds the rule that decides for a key, from the caller's rule, the key's exception
-// and the active overrides. It reads no clock.
+// Package inforce finds the rule that decides for a key, from the caller's rule, the key's
+// exception in the rules file, and the operators' active overrides. It reads no clock.
 package inforce
 
 import (
@@ -24,17 +24,18 @@ type Override struct {
 	Until  int64 // in Unix nanoseconds
 }
 
-// forever is the end of an exception.
+// forever is the Until of an exception, which never expires.
 const forever = math.MaxInt64
 
-// Terms is what overrides and exceptions mean for a key, besides its rule.
+// Terms describes the effects of overrides and exceptions on a key, other than changes to its rule.
 type Terms struct {
 	BlockedUntil int64   // when an override's block ends, in Unix nanoseconds; 0 if not blocked
 	NextExpiry   *Expiry // nil if no override applies
 	IsExempt     bool    // the rule is off for this key, but not for keys in general
 }
 
-// Expiry is the end of an override.
+// Expiry is the time at which an override of a key ends. A key's expiries form a list, the earliest
+// first.
 type Expiry struct {
 	At   int64        // in Unix nanoseconds
 	Then *bucket.Rule // the rule that applies to the key afterwards
@@ -47,11 +48,13 @@ type Resolver struct {
 	changed atomic.Pointer[chan struct{}]   // nil until somebody calls Changed
 }
 
-// overridesByRule maps the names of rules and plans to their overrides. It is immutable, and all
-// plans of a rule share its maps.
+// overridesByRule maps the names of rules ("api") and of plans ("api@gold") to their overrides. The
+// name "" has the kill switch. The map and its values are immutable, so ruleResults can refer to
+// them without a lock.
 type overridesByRule map[string]overridesByKey
 
-// overridesByKey maps digests to their overrides, oldest first.
+// overridesByKey maps the digests of keys to their overrides, oldest first. The zero digest has the
+// overrides for all keys.
 type overridesByKey map[store.Digest][]Override
 
 // SetOverrides replaces the active overrides. The oldest comes first.
@@ -104,7 +107,8 @@ type result struct {
 	Terms
 }
 
-// ruleResults applies one set of overrides to one rule. It is cached in the rule's Memo.
+// ruleResults holds the results of applying one set of overrides to one rule. It is cached in the
+// rule's Memo, so that a request needn't build a changed rule again.
 type ruleResults struct {
 	rule *bucket.Rule
 	// ofName and ofPlan have the overrides for the rule's name and for its plan.
@@ -116,7 +120,8 @@ type ruleResults struct {
 	special sync.Map
 }
 
-// specialCase is shared by all keys with the same overrides and exception.
+// specialCase identifies a result other than the usual one. Keys that have the same exception, and
+// no override of their own, share one specialCase.
 type specialCase struct {
 	key       store.Digest // zero if the key has no override
 	exception *exception.Exception
@@ -170,8 +175,8 @@ func (r *ruleResults) changesFor(c specialCase) []Override {
 }
 
 // apply applies changes to a rule in their order, and also finds the rules that will follow as they
-// expire. A change that doesn't fit the rule is ignored, but its block still applies. apply
-// overwrites the slice.
+// expire. A change that doesn't fit the rule, for example because it names a limit that the rule
+// lacks, is ignored, but its block still applies. apply overwrites the slice.
 func apply(rule *bucket.Rule, changes []Override) result {
 	r, firstEnd := result{rule: rule}, int64(forever)
 	for _, c := range changes {

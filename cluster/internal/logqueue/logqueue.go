@@ -1,6 +1,6 @@
 // Package logqueue keeps a node from waiting for the user's log handler, which may be slow, hang on
-// a full pipe, or call back into the node. The node calls only Enabled directly. Records go into a
-// queue, which one goroutine drains.
+// a full pipe, or call back into the node. The node calls only the handler's Enabled method
+// directly. Records go into a queue, which one goroutine drains.
 package logqueue
 
 import (

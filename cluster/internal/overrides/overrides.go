@@ -5,9 +5,10 @@
 //	id, err := t.Add(override, replaces)
 //
 // An override never changes, except that it can be ended early. So two tables merge by their union,
-// in any order and any number of times, as in a two-phase set (Shapiro and others, Conflict-free
-// Replicated Data Types, 2011). An override that was ended early stays in the table until its
-// original end, so that no old table brings it back, or until 1,000 others were ended after it.
+// and the result is the same in any order and any number of times, as in a two-phase set (Shapiro
+// and others, Conflict-free Replicated Data Types, 2011). An override that was ended early stays in
+// the table as a tombstone, so that merging an outdated table doesn't bring it back. The tombstone
+// is kept until the override would have expired, unless 1,000 other overrides are ended after it.
 package overrides
 
 import (
@@ -125,7 +126,7 @@ func (t *Table) Add(o *pb.Override, replaces func(earlier *pb.Override) bool) (i
 	o.Id, o.Made = cmp.Or(o.Id, rand.Uint64()), t.config.Wall().UnixNano()
 	hasSameRuleAndKey := func(e Entry) bool { return e.IsInForce() && bytes.Equal(e.Rule, o.Rule) && bytes.Equal(e.Key, o.Key) }
 	for _, e := range t.sorted(hasSameRuleAndKey) {
-		o.Made = max(o.Made, e.Made+1) // the new override must win, even if our clock is behind
+		o.Made = max(o.Made, e.Made+1) // the later override wins, so be later even if our clock is behind
 		if replaces(e.Override) {
 			t.end(e, o.By)
 		}
@@ -224,9 +225,10 @@ func (t *Table) Merge(encoded []byte) ([]byte, error) {
 	return t.encode(), skipped.Err()
 }
 
-// supersedes reports whether o replaces known, another version of the same override. The earlier end
-// wins, and then the earlier creation, because two replicas may have added the same ID. Names break
-// ties, so that all replicas agree on the operator.
+// supersedes reports whether o replaces known, another version of the same override. A version that
+// was ended wins over one that wasn't, and an earlier end over a later one. Next, the earlier
+// creation wins, because a repeated call may have added the same ID on two replicas. The operators'
+// names break ties, so that all replicas show the same names.
 func supersedes(o, known *pb.Override) bool {
 	if (o.Ended == 0) != (known.Ended == 0) {
 		return o.Ended != 0

@@ -15,9 +15,12 @@ const (
 	maxIDs = 1024
 )
 
-// ChargedIDs lists the requests most recently charged to the buckets of one partition. It is sent
-// with each copy, so that after a crash the new owner doesn't charge these requests again when they
-// are reported, and can refund those that the requester refused.
+// ChargedIDs lists the requests most recently charged to the buckets of one partition. The owner
+// sends the list to the standby with each copy of the buckets.
+//
+// Suppose that the owner charges a request, and crashes before it answers. The replica that asked
+// then decides without the owner, and reports the request to the next owner. From this list, the
+// next owner knows not to charge the request again, or to refund it if it was refused.
 //
 // On a standby, old charges are dropped only when new ones arrive, because it can't know how long a
 // takeover will take. The zero value is empty. It is not safe for concurrent use.

@@ -8,9 +8,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// A Ledger holds the charges and refunds that one replica must report for one partition. The
-// owner's side, which charges each report once, is in partition/reports.go. The zero Ledger is
-// empty. A Ledger is not safe for concurrent use.
+// A Ledger holds the charges and refunds that one replica has made in one partition while the owner
+// didn't answer, and must report to the owner. The owner's side, which charges each report once, is
+// in partition/reports.go. The zero Ledger is empty. A Ledger is not safe for concurrent use.
 type Ledger struct {
 	Fresh map[store.Digest]*Entry // entries that aren't in a report yet
 	// Reports holds the numbered reports, oldest first. Only the first may be acknowledged already.
@@ -81,7 +81,8 @@ func (l *Ledger) Acknowledge(number uint64) {
 	l.dropBefore(number)
 }
 
-// Forget drops all reports up to and including number. Call it once a copy contains their charges.
+// Forget drops all reports up to and including number. Call it once the standby's copy contains
+// their charges, so that a crash of the owner can't lose them.
 func (l *Ledger) Forget(number uint64) {
 	l.Acknowledged = max(l.Acknowledged, number)
 	l.dropBefore(number + 1)

@@ -25,10 +25,11 @@ func (t *Table) SetMembers(ids []replica.Incarnation) {
 // allowance returns this replica's part of the slack of a key. The parts of all members add up to
 // the slack.
 //
-// The remainder of the division goes, one token each, to the members whose IDs follow the digest,
-// as in consistent hashing. So when a replica joins, no other allowance grows, and when one leaves,
-// the others gain only what it had. With digest % N the remainder would move to other replicas,
-// which could spend it again.
+// The remainder of the division goes, one token each, to the members whose IDs follow the key's
+// digest, as in consistent hashing. With a slack of 10 and 4 members, the first two after the
+// digest get 3 tokens, and the other two get 2. So when a replica joins, no other allowance grows,
+// and when one leaves, the others gain only what it had. If digest % N chose the first member, each
+// change of the members would move the remainder to other replicas, which could spend it again.
 func (m *members) allowance(slack int64, d store.Digest) int64 {
 	if m.self < 0 {
 		return 0

@@ -12,9 +12,10 @@ import (
 )
 
 // An urgent report is sent at once. Other reports follow a schedule: the wall clock is divided into
-// ticks, and in tick i all replicas report to member i mod N. So a replica sends ten batches a
-// second in a cluster of any size, and the owner receives all charges together and copies them to
-// its standbys once. A wrong clock only costs extra messages.
+// ticks, and in tick i all replicas send their reports for the keys that member i mod N owns. So a
+// replica sends ten batches a second in a cluster of any size, and each owner receives the reports
+// of all replicas together, and can pass them on to its standbys in one copy. A replica with a
+// wrong clock reports at other times, which only costs extra messages.
 
 const (
 	tick = 100 * time.Millisecond
@@ -24,8 +25,9 @@ const (
 	// maxUrgentKeys bounds the queue of keys to report at once. If it is full, a report is sent on
 	// the regular schedule.
 	maxUrgentKeys = 1024
-	// pollsPerAnswer is how many further polls each answered one permits. With 8, the polls of MaxKeys
-	// keys take seven round trips or ticks.
+	// pollsPerAnswer is how many further polls (see Report.isPoll) each answered poll permits. With
+	// 8, the rounds have 1, 9, 73, ... polls, so that all MaxKeys keys are polled within seven
+	// rounds.
 	pollsPerAnswer = 8
 	// flushPollInterval is how often Flush checks for unconfirmed tokens.
 	flushPollInterval = time.Millisecond
@@ -69,8 +71,8 @@ func (t *Table) dueInTick(i int64) func(*Report) bool {
 	}
 }
 
-// rationPolls returns a predicate for one tick that selects the same reports as isDue, but only some
-// of the polls.
+// rationPolls returns a predicate for one tick that selects the same reports as isDue, but only
+// some of the polls, the empty reports that check whether a silent owner is back.
 //
 // A frozen owner leaves thousands of keys waiting for its answer, and polls for all of them would be
 // many times the usual traffic. So a tick has one poll, and more only as polls are answered, like
