@@ -45,9 +45,15 @@ func (p *Part) withCount(count int64) *Part {
 	return &rule.Parts[0]
 }
 
-// CurrentPeriod returns the period that a result of AsQuota is in, and the tokens that count in it.
-// Those leave out the tokens that carry over.
-func (b Bucket) CurrentPeriod(t Time) (_ Period, used int64) {
+// CurrentPeriod returns the period that the bucket is in, and the tokens that count in that period, without
+// those that carry over to the next one. p must be a quota.
+//
+// A bucket under another algorithm has no period, so it counts as unused in the current period of p. If its
+// tokens counted now, they could count again in the next period, for as long as no request converts the bucket.
+func (b Bucket) CurrentPeriod(p *Part, t Time) (_ Period, used int64) {
+	if b.IsFull(t.Now) || !b.Part.IsQuota() {
+		b = Bucket{Part: p}
+	}
 	window := b.Part.Algorithm.(*fixedWindow)
 	used, end := window.current(b.State, t)
 	// The clock of a former owner may have opened the window, so its end is only near a boundary.

@@ -15,7 +15,9 @@ type QuotaUsage struct {
 	IsUnknown bool         // the answer is UnknownUsage; Period and Used mean nothing
 }
 
-// quota answers a Quota. A block or a line doesn't concern it.
+// quota answers a Quota request, which is a read if r.Tokens is 0, and otherwise an import. A read stores
+// nothing, and neither does an import for another period. Both work while the key is blocked or callers wait
+// for it.
 func (s *Store) quota(sh *shard, k keyBuckets, r *Request, t limit.Time) Verdict {
 	b := &k.limits[0]
 	if !b.part.IsQuota() { // only a faulty replica asks that
@@ -24,20 +26,28 @@ func (s *Store) quota(sh *shard, k keyBuckets, r *Request, t limit.Time) Verdict
 	if k.isShared {
 		return Verdict{Reason: BySharedBucket}
 	}
-	b.after = b.before.AsQuota(b.part, r.Tokens, t)
-	period, used := b.after.CurrentPeriod(t)
-	switch isRaised := r.Tokens > b.before.Used(t); {
-	case !isRaised:
-		// Store a bucket that had another algorithm, as a request would. Otherwise the tokens of an
-		// idle key could outlast this period, and be reported again in the next one.
-		b.isDirty = b.isConverted(t)
-	case period.Contains(time.Unix(r.AsOf, 0)):
-		b.isDirty = true
-		// Both sides of a split may import the count, and their merge must not add it up.
+	isImport := r.Tokens > 0
+	if isImport {
+		b.after = b.before.AsQuota(b.part, r.Tokens, t)
+	}
+	period, used := b.after.CurrentPeriod(b.part, t)
+	if isImport && period.Contains(time.Unix(r.AsOf, 0)) {
+		s.writeImport(sh, b, r, t)
+	}
+	return Verdict{Allowed: true, Remaining: used, Delay: time.Duration(period.Start.Unix()), ResetAfter: time.Duration(period.End.Unix())}
+}
+
+// writeImport stores b.after if the import r has raised the usage, or has converted the bucket from another
+// algorithm.
+func (s *Store) writeImport(sh *shard, b *bucket, r *Request, t limit.Time) {
+	isRaised := r.Tokens > b.before.Used(t)
+	if isRaised {
+		// Both sides of a split may import the same count, so their merge must not add the two up.
 		sh.recordDecrease(r.Digest)
 	}
-	s.write(sh, k, t)
-	return Verdict{Allowed: true, Remaining: used, Delay: time.Duration(period.Start.Unix()), ResetAfter: time.Duration(period.End.Unix())}
+	if isRaised || b.isConverted(t) {
+		s.writeBucket(sh, b, t)
+	}
 }
 
 // QuotaUsage unpacks the answer to a Quota.
