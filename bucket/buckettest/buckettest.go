@@ -87,6 +87,7 @@ func New(t T) *Limiter {
 		t: t, charged: map[account]int64{}, blocked: map[account]time.Time{},
 		namesInTest: map[name]bool{}, namesInCode: map[name]bool{}, requestedKeys: map[account]bool{}, deniedKeys: map[account]bool{},
 	}
+	catalog.SetLimiter(l)
 	t.Cleanup(l.checkNames)
 	return l
 }

@@ -71,7 +71,7 @@ func TestQuickCallsDontReadTheLedger(t *testing.T) {
 	for duration, want := range map[time.Duration]int{time.Second: 0, assumeSpentDelay: 1} {
 		simulate(t, duration.String(), func(s *service) {
 			l := &peeking{Limiter: s.node}
-			s.use(l)
+			s.unwrapped = l
 			s.want(s.wrap(respond, logins()), call{user: "v", duration: duration}, ok)
 			if l.peeks != want {
 				s.t.Errorf("%d calls of Peek, want %d", l.peeks, want)

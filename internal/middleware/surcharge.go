@@ -38,7 +38,7 @@ func (req *Request[R]) extendRetryAfter(c *Charge[R]) {
 	if c.base == nil || !isLackOfTokens(&c.Decision) {
 		return
 	}
-	if d, err := req.service.limiter.Peek(req.Context, c.Rule, c.Key, c.fullCost()); err == nil {
+	if d, err := req.service.unwrapped.Peek(req.Context, c.Rule, c.Key, c.fullCost()); err == nil {
 		c.Decision.RetryAfter = max(c.Decision.RetryAfter, d.RetryAfter)
 	}
 }

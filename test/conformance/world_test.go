@@ -140,12 +140,16 @@ type world struct {
 	cluster  *sim.Cluster
 	node     *cluster.Node
 	fake     *buckettest.Limiter // if not nil, the frontend uses it instead of node
+	wrapper  bucket.Limiter      // if not nil, the frontend uses it instead of node
 	rules    *rules.Set
 	frontend frontend
 	envoy    func() (*envoyrls.Service, error) // the same for all requests
 }
 
 func (w *world) limiter() bucket.Limiter {
+	if w.wrapper != nil {
+		return w.wrapper
+	}
 	if w.fake != nil {
 		return w.fake
 	}
