@@ -97,6 +97,7 @@ func (a *audit) Block(ctx context.Context, rule *bucket.Rule, key string, d time
 var wrappingFrontends = []string{"httpmw", "gin", "Fiber", "grpcmw", "Envoy"}
 
 func TestWrapperSeesOnlyTheCharges(t *testing.T) {
+	gin.SetMode(gin.ReleaseMode)
 	for _, frontend := range wrappingFrontends {
 		t.Run(frontend, func(t *testing.T) {
 			scenario{rules: "rules: {site/user: 2/day calendar, site/team: 9/hour}", run: func(w *world) {
@@ -138,7 +139,11 @@ func httpRoute(wrap func(*httpmw.Limits, http.Handler) http.Handler) func(bucket
 			}
 			limited := limits.RuleBy(func(*http.Request) *bucket.Rule { return choose() }, options...)
 			record(wrap(limited, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				w.WriteHeader(map[bool]int{true: http.StatusOK, false: http.StatusUnauthorized}[handler()])
+				if handler() {
+					w.WriteHeader(http.StatusOK)
+				} else {
+					w.WriteHeader(http.StatusUnauthorized)
+				}
 			})), ann.http("/").WithContext(ctx))
 		}
 	}
@@ -201,6 +206,37 @@ func TestWrapperSeesNoSpentBucket(t *testing.T) {
 				login(0, false)
 				seen.expect(c.T, "Take login ann 1", "Take login ann 1", "Settle 0", "Take login ann 1")
 			})
+		})
+	}
+}
+
+// detached is a user's wrapper that makes its own context.
+type detached struct{ bucket.Limiter }
+
+func (d detached) Take(_ context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	return d.Limiter.Take(context.Background(), rule, key, tokens)
+}
+
+func (d detached) TakeAll(_ context.Context, charges []bucket.Charge) (bucket.Decisions, error) {
+	return d.Limiter.TakeAll(context.Background(), charges)
+}
+
+func (d detached) Peek(_ context.Context, rule *bucket.Rule, key string, tokens int64) (bucket.Decision, error) {
+	return d.Limiter.Peek(context.Background(), rule, key, tokens)
+}
+
+func TestWrapperWithItsOwnContextGetsTheSameDecisions(t *testing.T) {
+	gin.SetMode(gin.ReleaseMode)
+	for _, frontend := range wrappingFrontends {
+		t.Run(frontend, func(t *testing.T) {
+			scenario{rules: "rules: {site/user: 2/hour fixed, site/team: 9/hour fixed}", run: func(w *world) {
+				w.wrapper = detached{w.node}
+				w.expect(ann.andFree(team, "blue"), "ok ok no:3600")
+				w.expectUsed(team, "blue", 0)
+				_, err := w.node.Adjust(w.Context(), w.rule(charge{by: team}), "blue", 10)
+				w.must(err)
+				w.expect(by(user, "bob").andFree(team, "blue"), "no:3600") // a debt denies a cost of 0
+			}}.runAgainst(t, frontend)
 		})
 	}
 }
