@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
@@ -77,6 +79,32 @@ func TestInstalledClients(t *testing.T) {
 			program.Must(t, l.command(t, project, snippet(t, tt.page, l.fence, 0), s.env()...))
 			if got := s.used(t, "api", "alice"); got <= before {
 				t.Errorf("alice has used %d tokens after the example, want more than %d", got, before)
+			}
+		})
+	}
+}
+
+// The command on each client's page starts a sidecar that accepts the page's rules, and keeps their quotas.
+func TestFirstSidecarKeepsQuotas(t *testing.T) {
+	t.Parallel()
+	path := "PATH=" + filepath.Dir(program.BuildSidecar(t))
+	for _, page := range []string{pythonPage, nodePage} {
+		t.Run(page, func(t *testing.T) {
+			dir, addresses := t.TempDir(), program.FreeAddresses(t, 2)
+			write(t, dir, "rules.yaml", snippet(t, page, "yaml", 0))
+			s := &sidecar{api: addresses[0], operations: addresses[1]}
+			command := strings.Fields("env " + snippet(t, page, "sh", 1))
+			command = append(command, "-listen", s.api, "-ops", s.operations)
+
+			stop := start(t, dir, []string{path}, command...)
+			awaitCluster(t, []*sidecar{s})
+			s.call(t, "/take", `{"rule": "downloads", "key": "acme", "cost": 7}`, new(any))
+			setup.Must(t, stop(syscall.SIGTERM))
+
+			start(t, dir, []string{path}, command...)
+			awaitCluster(t, []*sidecar{s})
+			if got := s.used(t, "downloads", "acme"); got != 7 {
+				t.Errorf("used = %d after a restart, want 7", got)
 			}
 		})
 	}

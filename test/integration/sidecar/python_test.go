@@ -136,7 +136,7 @@ func pythonRequest(t *testing.T, method, url string, want int) io.ReadCloser {
 	// The limit by address is the tightest of an allowed request, and a refusal shows its own.
 	limits, remaining := response.Header.Values("X-RateLimit-Limit"), response.Header.Values("X-RateLimit-Remaining")
 	isExport := want == http.StatusOK && strings.HasSuffix(url, "/export")
-	if len(limits) != 1 || len(remaining) != 1 || isExport && limits[0] != "100" || want == http.StatusTooManyRequests && remaining[0] != "0" {
+	if len(limits) != 1 || len(remaining) != 1 || isExport && limits[0] != "600" || want == http.StatusTooManyRequests && remaining[0] != "0" {
 		t.Errorf("%s %s has %v, want the X-RateLimit-* of one limit", method, url, response.Header)
 	}
 	return response.Body
