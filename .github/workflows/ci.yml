@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         steps:
-          - format api tidy clients
+          - format api tidy lint_clients
           - lint
           - test long coverage
           - race

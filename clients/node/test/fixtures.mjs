@@ -12,7 +12,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Shoal } from "shoal-ratelimit";
 
 // The default address could be that of a developer's own sidecar, whose keys the tests would block.
-if (!process.env.SHOAL_URL) throw new Error("set SHOAL_URL to a sidecar with test/rules.yaml");
+if (!process.env.SHOAL_URL) {
+  throw new Error("these tests need a sidecar; run 'make clients' in the repository's root");
+}
 
 export const newKey = randomUUID;
 

@@ -1,6 +1,6 @@
-"""The tests of the package. TestPythonPackage in test/integration/sidecar runs them."""
+"""The tests of the package. "make clients" runs them, through TestPythonPackage."""
 
 import os
 
 if not os.environ.get("SHOAL_URL"):  # the default could be a developer's own sidecar
-    raise RuntimeError("start a sidecar with tests/rules.yaml, and set SHOAL_URL to its address")
+    raise RuntimeError("these tests need a sidecar; run 'make clients' in the repository's root")

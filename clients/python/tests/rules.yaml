@@ -1,5 +1,6 @@
 rules:
   quota: 1000/day fixed
+  monthly: quota = 1000/month calendar
   one: 1 concurrent
   four: 4 concurrent
   paced: 19/second burst 1

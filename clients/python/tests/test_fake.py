@@ -28,7 +28,9 @@ class Fake(unittest.TestCase):
 
         def answers() -> list[dict[str, object]]:
             usage = shoal.call("/usage", {"rule": "quota", "key": new_key()})
-            return [shoal.take(rule="quota", key=new_key()).answer, usage, usage["limits"][0]]
+            quota = shoal.call("/quota", {"rule": "monthly", "key": new_key()})
+            decision = shoal.take(rule="quota", key=new_key())
+            return [decision.answer, usage, usage["limits"][0], quota]
 
         real = answers()
         with fake(shoal):
