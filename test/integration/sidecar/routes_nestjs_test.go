@@ -95,6 +95,9 @@ func TestRoutesInNestJS(t *testing.T) {
 			env := startSidecars(t, 1, routeRules)[0].env()
 			for _, adapter := range []string{"FASTIFY=", "FASTIFY=1"} {
 				nodeRun(t, dir, append(env, adapter), "node", "--test-reporter=spec", "nest-modules.mjs")
+				if version == "11" { // ts-rest supports no later one
+					nodeRun(t, dir, append(env, adapter), "node", "--test-reporter=spec", "nest-ts-rest.mjs")
+				}
 			}
 		})
 	}
