@@ -27,7 +27,8 @@ class AddressCheck {
     if (typeof subject.address === "string") {
       this.#checkProxy(subject.address, exchange);
     } else if (countsOnlyByAddress(subject)) {
-      throw new TypeError(`the request has no address, as on a Unix socket; ${REMEDY}`);
+      const advice = exchange.noAddressAdvice ?? `as on a Unix socket; ${REMEDY}`;
+      throw new TypeError(`the request has no address, ${advice}`);
     }
   }
 

@@ -23,7 +23,11 @@ export interface LimitOptions {
 }
 
 export interface ShoalModuleOptions extends ShoalOptions, LimitOptions {
-  /** A Limit for every route, and for every GraphQL operation that comes over HTTP. */
+  /**
+   * A Limit for every route, and for every GraphQL operation that comes over HTTP. If your GraphQL
+   * context replaces req with an object of your own, the transport is unknown: the limit then gets
+   * that object for every query and mutation, and skips subscriptions.
+   */
   limit?: OfRequest<Untyped, Charge | readonly Charge[]> | undefined;
   /** A UserLimit for the same routes and operations. Return null for a request without a user. */
   userLimit?: OfRequest<Untyped, Charge | readonly Charge[]> | undefined;

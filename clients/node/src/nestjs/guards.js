@@ -165,7 +165,7 @@ const areSame = (first, second) =>
  */
 function stepsFor(exchange, plan) {
   if (exchange instanceof RouteExchange) return plan.route;
-  return exchange.isHttp ? plan.operation : plan.overWebSocket;
+  return exchange.mayBeHttp ? plan.operation : plan.overWebSocket;
 }
 
 /**

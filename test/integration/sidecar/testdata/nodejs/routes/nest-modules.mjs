@@ -32,6 +32,24 @@ async function ask(url, query, headers) {
   return response.json();
 }
 
+/** Sends an operation over a WebSocket, and returns its only result. */
+async function askOverWebSocket(url, query) {
+  const client = createClient({
+    url: `${url.replace("http", "ws")}/graphql`,
+    webSocketImpl: WebSocket,
+    connectionParams: { authorization: "Bearer secret" },
+  });
+  const results = [];
+  for await (const result of client.iterate({ query })) results.push(result);
+  await client.dispose();
+  assert.equal(results.length, 1);
+  return results[0];
+}
+
+async function* events() {
+  yield { event: "OK" };
+}
+
 const graphQL = (typeDefs, more) =>
   GraphQLModule.forRoot({ driver: ApolloDriver, typeDefs, ...more });
 
@@ -186,9 +204,6 @@ for (const [name, query] of Object.entries({
 
 test("an operation takes no slot, and meets the module's limits only over HTTP", async (t) => {
   const fake = new FakeShoal();
-  async function* events() {
-    yield { event: "OK" };
-  }
   const Mixed = classOf([Resolver(), Hold(by("slot")), UserLimit(by("class"))], {
     get: [Get(), ok],
     me: [Query("me"), ok],
@@ -208,17 +223,52 @@ test("an operation takes no slot, and meets the module's limits only over HTTP",
     assert.equal(admissions(fake), want);
     fake.reset();
   }
-  const client = createClient({
-    url: `${url.replace("http", "ws")}/graphql`,
-    webSocketImpl: WebSocket,
-  });
-  const results = [];
-  for await (const result of client.iterate({ query: "subscription { event }" }))
-    results.push(result);
-  await client.dispose();
-  assert.deepEqual(results, [{ data: { event: "OK" } }]);
+  const result = await askOverWebSocket(url, "subscription { event }");
+  assert.deepEqual(result, { data: { event: "OK" } });
   assert.equal(admissions(fake), "class");
 });
+
+const realRequest = (from) => from.extra?.request ?? from.req ?? from;
+const forPassport = (from) => (from.extra ? { headers: from.connectionParams } : realRequest(from));
+const user = { id: "alice" };
+
+// Each row has the outcomes of a query over HTTP, a query over a WebSocket, and a subscription.
+for (const [name, context, want] of [
+  ["the default", undefined, "counted exempt exempt"],
+  ["missing", () => ({ user }), "counted exempt exempt"],
+  ["the real request", (from) => ({ req: realRequest(from) }), "counted exempt exempt"],
+  ["made for passport", (from) => ({ req: forPassport(from) }), "counted failed exempt"],
+  ["only a user", () => ({ req: { user } }), "failed failed exempt"],
+  ["only headers", () => ({ req: { headers: {} } }), "failed failed exempt"],
+  ["made with an address", () => ({ req: { user, ip: "::1" } }), "counted counted exempt"],
+]) {
+  test(`no operation over HTTP escapes the module's limit if the context's req is ${name}`, async (t) => {
+    const fake = new FakeShoal();
+    const Operations = classOf([Resolver()], {
+      me: [Query("me"), ok],
+      event: [Subscription("event"), events],
+    });
+    const typeDefs = "type Query { me: String } type Subscription { event: String }";
+    const imports = [
+      graphQL(typeDefs, { subscriptions: { "graphql-ws": true }, context }),
+      ShoalModule.forRoot({ limit: (request) => ({ rule: "module", address: request.ip }) }),
+    ];
+    const url = await serve(t, { imports, providers: [Operations] }, { fake });
+    async function outcomeOf(send, query) {
+      fake.reset();
+      const { errors } = await send(url, query);
+      if (!errors) return admissions(fake) === "module" ? "counted" : "exempt";
+      assert.match(errors[0].message, /set req to the real request/);
+      return "failed";
+    }
+    const outcomes = [
+      await outcomeOf(ask, "{ me }"),
+      await outcomeOf(askOverWebSocket, "{ me }"),
+      await outcomeOf(askOverWebSocket, "subscription { event }"),
+    ];
+    assert.equal(outcomes.join(" "), want);
+  });
+}
 
 test("a message passes the limits of the module and of its class", async (t) => {
   const fake = new FakeShoal();
