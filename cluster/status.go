@@ -6,11 +6,13 @@ import (
 	"github.com/shoal-dev/shoal/transport"
 )
 
-// Status describes a replica and its view of the cluster, for status pages and for debugging.
+// Status describes a replica and its view of the cluster: its members, partitions and connections.
 // Counts begin at Start; other values describe the current state. A Status contains no keys or
 // secrets.
 //
-// Status is meant for debugging; build dashboards and alerts on [Metrics].
+// Monitoring needs both Status and [Metrics]. For example, only Status shows lost members and
+// network splits. contrib/prom and contrib/otel export metrics from both, and the alerts of
+// contrib/prom use both.
 type Status struct {
 	// Name is the name of this replica. Without Config.Name the name is the address, and changes
 	// with it.
