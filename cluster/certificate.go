@@ -28,6 +28,6 @@ func (n *Node) watchCertificate() {
 		if pause <= 0 {
 			pause = max(warn/4, time.Minute)
 		}
-		idle.Sleep(n.ctx, min(pause, time.Hour)) // a renewed certificate may expire sooner
+		idle.Sleep(n.ctx, min(pause, time.Hour)) // check hourly, since a replacement may expire sooner
 	}
 }

@@ -14,12 +14,13 @@ import (
 
 // InForce returns the rule that applies to key in place of the given one: the same rule, unless an
 // Override or an exception of a rules file changes it. It doesn't report blocks; Usage does. The
-// result is the rule for Take: Wait and AdmitJob ignore the kill switch.
+// result is the rule that Take uses. It includes the effect of the kill switch, which Wait and
+// AdmitJob ignore.
 func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 	if isNilOrZero(rule) {
 		return rule
 	}
-	if !n.resolver.HasOverrides() && exception.Count(rule) == 0 { // saves the digest
+	if !n.resolver.HasOverrides() && exception.Count(rule) == 0 { // nothing can change the rule, so don't hash the key
 		return rule
 	}
 	return n.resolve(n.newRuleAndKey(rule, key)).rule
@@ -30,8 +31,9 @@ func (n *Node) InForce(rule *bucket.Rule, key string) *bucket.Rule {
 type ruleAndKey struct {
 	rule   *bucket.Rule
 	digest store.Digest // identifies the key's buckets
-	// overrideKey is the digest by which overrides are looked up. It equals digest, except that a
-	// bucket of final costs (package backchannel) uses the digest of its client's key.
+	// overrideKey is the digest by which overrides are looked up. It usually equals digest. But the
+	// middleware may keep a second bucket for a client, under backchannel.SpentKey. The client's
+	// overrides apply to that bucket too, so overrideKey is then the digest of the client's own key.
 	overrideKey store.Digest
 	exception   *exception.Exception // the key's exception in the rules file, or nil
 }

@@ -17,9 +17,9 @@ type Lease string
 // ErrBadLease is returned for a Lease that is damaged, or was issued for another rule or key.
 var ErrBadLease = errors.New("cluster: the lease is damaged, or belongs to another rule or key")
 
-// leaseTerms is the content of a Lease. The text is the base64 of the number, the ttl in nanoseconds
-// and a checksum, of 8 bytes each. A lease of one release is renewed by the next, so this layout
-// must stay readable.
+// leaseTerms is the content of a Lease. The text is the base64 of the number, the ttl in
+// nanoseconds and a checksum, of 8 bytes each. During a deploy, a newer version of Shoal renews the
+// leases that an older version has issued, so this layout must stay readable.
 type leaseTerms struct {
 	number uint64 // random, or freeLease
 	ttl    time.Duration
@@ -30,8 +30,9 @@ const freeLease = 0
 
 const leaseSize = 24
 
-// text returns the Lease for a key. The checksum covers the rule's name and the key, but nothing of
-// the cluster, so that a standalone replica accepts renewals after a restart.
+// text returns the Lease for a key. The checksum covers the rule's name and the key, but not the
+// key's digest. A standalone replica may have another DigestKey after a restart, and must still
+// accept renewals.
 func (t leaseTerms) text(rule *bucket.Rule, key string) Lease {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), t.number)
 	b = binary.BigEndian.AppendUint64(b, uint64(t.ttl))

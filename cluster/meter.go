@@ -28,8 +28,9 @@ func newForwardingHistogram() *stats.Histogram {
 	return stats.NewHistogram(ms/10, ms/5, ms/2, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms, 250*ms, 1000*ms, 10_000*ms)
 }
 
-// decidesRequest reports whether a Take or a Peek is the call that decides a request, and so counts
-// as a decision in the metrics.
+// decidesRequest reports whether a Take or a Peek is the call that decides a request, and so counts as a
+// decision in the metrics. A middleware may make several calls for one request, and marks them with a
+// backchannel.Purpose, so that the request is counted once.
 func decidesRequest(ctx context.Context, op *store.Request, d *bucket.Decision) bool {
 	switch backchannel.PurposeOf(ctx) {
 	case backchannel.Admission:
@@ -88,6 +89,8 @@ func (m *meter) decisionCounts() (all []DecisionCount) {
 
 // recordTopKey adds used tokens or denials to a key's count in the top keys.
 func (m *meter) recordTopKey(s ruleAndKey, key string, kind stats.Kind, count int64) {
+	// Omit the middleware's second bucket for a client (backchannel.SpentKey), whose key means nothing to
+	// users.
 	if isSpentKey := s.overrideKey != s.digest; m.topKeys.Size > 0 && !isSpentKey {
 		m.topKeys.Add(s.rule.Name(), kind, s.digest, stats.TopKey[*bucket.Rule]{Rule: s.rule, Key: key, Count: count}, m.timeline.Now())
 	}

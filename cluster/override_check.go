@@ -16,8 +16,8 @@ import (
 const (
 	maxChangeBytes = 512
 	maxAuthorBytes = 200
-	// maxNoteLength counts characters, as a form does. With the longest of them, an override still
-	// fits the size that other replicas accept.
+	// maxNoteLength counts characters instead of bytes, as an HTML form does. Even with 4 bytes for
+	// each character, an override stays within the size that other replicas accept.
 	maxNoteLength = 200
 )
 
@@ -71,8 +71,9 @@ func (o Override) checkScope() error {
 	return errors.Join(errs...)
 }
 
-// checkFit returns an error if the node knows the rule or plan with a name, and a change fits none of
-// its plans.
+// checkFit returns an error if name is a rule or a plan that a middleware has registered with the
+// node, and change can be applied to none of the plans with that name. If RuleBy may choose further
+// plans, which the node doesn't know, checkFit only logs a warning.
 func (n *Node) checkFit(name string, change bucket.Change) error {
 	var misfits []error
 	mayHaveMorePlans := false

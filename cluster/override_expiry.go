@@ -8,9 +8,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// capRetryAfter returns the wait of a denied request, up to the first expiry of an override that
-// may let the request pass. A customer whose monthly quota is lowered for ten minutes must not be
-// sent away for a month.
+// capRetryAfter returns the RetryAfter of a denied request. If an override expires sooner, and the
+// request may pass afterwards, the result is the time until that expiry. A customer whose monthly
+// quota is lowered for ten minutes must not be sent away for a month.
 func (n *Node) capRetryAfter(r *request, denial *store.Verdict) time.Duration {
 	for e := r.terms.NextExpiry; e != nil; e = e.Next {
 		if mayLiftDenial(e.Then, r, denial) {
@@ -21,8 +21,9 @@ func (n *Node) capRetryAfter(r *request, denial *store.Verdict) time.Duration {
 	return denial.RetryAfter
 }
 
-// mayLiftDenial reports whether a later version of r's rule relaxes what has denied r. A denial
-// doesn't say by how much the key exceeds its limit, so a higher limit may still be too low.
+// mayLiftDenial reports whether r may pass under later, the rule that will apply after an override
+// has expired: because later isn't enforced, or has a higher value for the limit that denied r. A
+// denial doesn't say by how much the key exceeds its limit, so a higher limit may still be too low.
 func mayLiftDenial(later *bucket.Rule, r *request, denial *store.Verdict) bool {
 	if r.rule.Mode() == bucket.Enforce && later.Mode() != bucket.Enforce {
 		return true

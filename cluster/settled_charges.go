@@ -6,20 +6,22 @@ import (
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// settledCharges remembers the charges that this node has settled recently. It recognizes the second
-// uses that the key's owner can't: under slack, while the owner is silent, and after the key has moved.
-// It is safe for concurrent use.
+// settledCharges remembers the charges that this node has settled recently. A receipt that is used twice must
+// not refund twice. The key's owner checks that too, but misses a second use under slack, while it is silent,
+// and after the key has moved. It is safe for concurrent use.
 //
-// A charge has the cell that its random serial selects, and displaces the charge before it. So a
-// decision stores nothing, the memory is fixed, and a first use is never refused. The price is that
-// a second use goes unnoticed with a probability of 1 - e^(-n/16384) after n other settlements.
+// The table has 16,384 cells. A settled charge goes into the cell that its random serial selects, and
+// overwrites the charge that was there. So Take needs to store nothing, the memory is fixed, and a first use
+// is never refused. The price is that a second use goes unnoticed with a probability of 1 - e^(-n/16384)
+// after n other settlements: 6 % after 1,000.
 type settledCharges [64]struct {
 	mu    sync.Mutex
 	cells [256]opaque.Settled
 }
 
-// record is opaque.Settled.Record for the cell of r. A free receipt changes no charge, so it can be
-// used any number of times.
+// record records that r is settled for the given tokens. It returns false if r was used before, and tokens
+// doesn't raise the charge; see opaque.Settled.Record. A free receipt changes no charge, so it can be used
+// any number of times.
 func (t *settledCharges) record(r *opaque.ReceiptData, tokens int64) (ok bool) {
 	if r.Kind == opaque.Free {
 		return true
@@ -30,7 +32,7 @@ func (t *settledCharges) record(r *opaque.ReceiptData, tokens int64) (ok bool) {
 	return cell.Record(r, tokens)
 }
 
-// hasUsed is opaque.Settled.HasUsed for the cell of r.
+// hasUsed reports whether the table remembers that r was settled or refunded.
 func (t *settledCharges) hasUsed(r *opaque.ReceiptData) bool {
 	mu, cell := t.cellOf(r)
 	mu.Lock()

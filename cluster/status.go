@@ -23,7 +23,8 @@ type Status struct {
 	// Members lists the live replicas, sorted by name, including this one. Replicas with AskOnly
 	// don't know each other, so such a replica lists only itself and those without AskOnly.
 	Members []Member
-	// OtherAskers is the number of live replicas that Members lacks for that reason.
+	// OtherAskers is the number of live replicas that are missing from Members because both they and
+	// this replica have AskOnly.
 	OtherAskers int
 	// LostMembers lists the addresses of the members that vanished within the last hour without
 	// calling Close, and aren't back. They have crashed, or they are cut off and count separately.
@@ -70,7 +71,7 @@ func (s Status) Partitions() (partitions []Partition) {
 	return partitions
 }
 
-// Member is a replica of the cluster.
+// Member is a replica of the cluster, as this replica sees it.
 type Member struct {
 	Name       string
 	Address    string // for requests of other replicas, host:port; "" for a standalone node
@@ -80,12 +81,12 @@ type Member struct {
 	Leaving    bool   // the member hands its partitions over
 	Reachable  bool   // the member answers this replica
 	Agrees     bool   // the member has the same view as this replica
-	Self       bool   // the member is this replica; then the rest is zero
+	Self       bool   // the member is this replica; then the fields below are zero
 
-	Connected  bool
-	Silent     bool // the member owes an answer, so requests fail at once
+	Connected  bool // the stream to the member is open
+	Silent     bool // an answer of the member is overdue, so new requests to it fail at once
 	Queued     int  // requests that wait to be sent
-	Unanswered int  // frames without an answer
+	Unanswered int  // frames (batches of requests) that await an answer
 }
 
 // Partition is the state of a partition at this replica.
@@ -114,8 +115,8 @@ type OwnershipStatus struct {
 	// Unreported counts the admitted tokens that haven't been reported to the owner yet. Reported
 	// counts the tokens in received reports.
 	Unreported, Reported int64
-	// Owed counts the debts of buckets: charges above the available tokens, by Settle and by
-	// reports. Later requests wait for the tokens.
+	// Owed counts the tokens that Settle or a report has charged although the bucket didn't have
+	// them. Later requests are denied until such a debt is paid.
 	Owed int64
 }
 

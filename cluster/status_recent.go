@@ -24,7 +24,8 @@ type RecentStatus struct {
 	// Losses counts the lost partitions, unreadable items and unusable snapshots of the last 10
 	// minutes.
 	Losses int64
-	// DegradedEpisode and OffEpisode say when such decisions were last made.
+	// DegradedEpisode and OffEpisode describe the latest series of decisions that count as Degraded
+	// and as Off.
 	DegradedEpisode, OffEpisode Episode
 	// FullMemoryEpisode says when Config.MaxMemory last had no room for a key or a longer log. It
 	// may be a minute behind.

@@ -57,8 +57,9 @@ func (n waitingNode) IsBlocked(ctx context.Context, c bucket.Charge) (bool, erro
 	return u.Blocked > 0, err
 }
 
-// TakeAuxiliary uses a digest in the key's partition. So the bucket has the key's owner, and its memory counts as
-// that of the key's rule.
+// TakeAuxiliary derives the auxiliary bucket's digest by changing only the lowest bits of the key's digest.
+// The partition and the tag of the rule stay the same, so the bucket has the key's owner, and its memory
+// counts toward the key's rule.
 func (n waitingNode) TakeAuxiliary(ctx context.Context, c bucket.Charge, number uint64, rule *bucket.Rule, tokens int64) (d bucket.Decision, err error) {
 	defer n.recoverDecision(&d, c.Rule)
 	digest := n.digest(c.Rule, c.Key)
