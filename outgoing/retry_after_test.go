@@ -86,6 +86,32 @@ func TestRetryAfter(t *testing.T) {
 	})
 }
 
+// A header that gives no time must not hide another header that does.
+func TestRetryAfterSkipsHeadersWithoutATime(t *testing.T) {
+	withoutTime := map[string][]string{
+		"RateLimit":      {"", "soon", `"a"`, `"a";r=0`, `"a";r=0;t=`, `"a";r=0;t=-1`, `"a";t=5`, `"a";r=3;t=5`, "limit=10, remaining=0"},
+		"Retry-After":    {"", "soon", "-1"},
+		"Retry-After-Ms": {"", "soon", "-1"},
+	}
+	withTime := [][]string{
+		{"X-RateLimit-Reset", "40"},
+		{"X-RateLimit-Remaining", "0", "X-RateLimit-Reset", "40"},
+		{"X-Rate-Limit-Remaining", "0", "X-Rate-Limit-Reset", "40"},
+		{"RateLimit-Remaining", "0", "RateLimit-Reset", "40"},
+		{"X-RateLimit-Remaining-Tokens", "0", "X-RateLimit-Reset-Tokens", "40s"},
+	}
+	for name, values := range withoutTime {
+		for _, value := range values {
+			for _, others := range withTime {
+				r := tryResult(429, append([]string{name, value}, others...)...)
+				if got := outgoing.RetryAfter(&r); got != 40*time.Second {
+					t.Errorf("RetryAfter(429 %v) = %v, want 40s", r.Header, got)
+				}
+			}
+		}
+	}
+}
+
 // GitHub tells a secondary rate limit from a missing permission only in the body, which the caller
 // still needs.
 func TestRetryAfterReadsGitHubsReason(t *testing.T) {
