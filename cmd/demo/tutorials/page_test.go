@@ -45,8 +45,8 @@ func TestRoutesAreInTheOrderOfTheButtons(t *testing.T) {
 		code, buttons, _ := strings.Cut(section, `class="requests"`)
 		var positions []int
 		for _, route := range regexp.MustCompile(`"[A-Z]+ (/[\w/-]+)"`).FindAllStringSubmatch(code, -1) {
-			if button := regexp.MustCompile(` /\w+` + route[1]).FindStringIndex(buttons); button != nil {
-				positions = append(positions, button[0])
+			if button := strings.Index(buttons, " "+route[1]); button >= 0 {
+				positions = append(positions, button)
 			}
 		}
 		if !slices.IsSorted(positions) {

@@ -11,10 +11,10 @@ import (
 // Tutorial is the service of the tutorial on Flask-Limiter with memcached: a group of routes with
 // a default limit, a route with another limit, and a route without a limit.
 //
-//	GET        /test            no limit
-//	GET, POST  /resource/test   1 per 10 second for each client, both methods together
-//	GET        /resource/other  1 per second for each client, the default of the group
-//	GET        /resource/third  the same limit, counted separately
+//	GET        /tutorial/test            no limit
+//	GET, POST  /tutorial/resource/test   1 per 10 second for each client, both methods together
+//	GET        /tutorial/resource/other  1 per second for each client, the default of the group
+//	GET        /tutorial/resource/third  the same limit, counted separately
 //
 // A denied request gets the same page as from Flask.
 //
@@ -25,11 +25,11 @@ func Tutorial(l bucket.Limiter, client httpmw.Key) http.Handler {
 	group := limits.Rule("tutorial group", "1/second fixed", httpmw.PerRoute())
 	own := limits.Rule("tutorial resource", "1 per 10 second fixed")
 	mux := http.NewServeMux()
-	mux.Handle("POST /resource/test", own.Wrap(message("This was a POST")))
-	mux.Handle("GET /resource/test", own.Wrap(message("This was a GET")))
-	mux.Handle("GET /resource/other", group.Wrap(message("This is another")))
-	mux.Handle("GET /test", text("Hello, World!"))
-	mux.Handle("GET /resource/third", group.Wrap(message("This is a third")))
+	mux.Handle("POST /tutorial/resource/test", own.Wrap(message("This was a POST")))
+	mux.Handle("GET /tutorial/resource/test", own.Wrap(message("This was a GET")))
+	mux.Handle("GET /tutorial/resource/other", group.Wrap(message("This is another")))
+	mux.Handle("GET /tutorial/test", text("Hello, World!"))
+	mux.Handle("GET /tutorial/resource/third", group.Wrap(message("This is a third")))
 	return preferHTML(mux)
 }
 

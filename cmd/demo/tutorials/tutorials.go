@@ -27,9 +27,9 @@ import (
 func New(l bucket.Limiter, client httpmw.Key, list List, log *slog.Logger) http.Handler {
 	continents := Continents(l, list, log)
 	mux := http.NewServeMux()
-	mux.Handle("/tutorial/", http.StripPrefix("/tutorial", Tutorial(l, client)))
-	mux.Handle("/tour/", http.StripPrefix("/tour", Tour(l, client)))
-	mux.Handle("/snippet/", http.StripPrefix("/snippet", Snippet(l, client)))
+	mux.Handle("/tutorial/", Tutorial(l, client))
+	mux.Handle("/tour/", Tour(l, client))
+	mux.Handle("/snippet/", Snippet(l, client))
 	mux.Handle("/continents", continents)
 	mux.Handle("/continents/", continents)
 	return mux

@@ -1,6 +1,7 @@
 package tutorials_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ func ExampleTutorial() {
 	tutorial := tutorials.Tutorial(node, httpmw.ClientIP())
 	for _, method := range []string{"POST", "GET"} {
 		w := httptest.NewRecorder()
-		tutorial.ServeHTTP(w, httptest.NewRequest(method, "/resource/test", nil))
+		tutorial.ServeHTTP(w, httptest.NewRequest(method, "/tutorial/resource/test", nil))
 		fmt.Print(w.Code, " ", w.Body)
 	}
 	// Output:
@@ -80,6 +81,27 @@ func TestServices(t *testing.T) {
 	for _, target := range []string{"/tutorial/nowhere", "/tour/nowhere", "/tourist", "/"} {
 		if w := get(target, ""); w.Code != 404 {
 			t.Errorf("%s: %d, want 404", target, w.Code)
+		}
+	}
+}
+
+// A redirect, as for a missing slash, must stay inside its service.
+func TestRedirectsLeadToTheRoute(t *testing.T) {
+	get := newServices(t, atlas.Embedded)
+	for target, want := range map[string]string{
+		"/tour":           "/tour/",
+		"/tour/ping":      "/tour/ping/",
+		"/tour/ping?a=1":  "/tour/ping/?a=1",
+		"/tour//ping":     "/tour/ping/",
+		"/snippet//user":  "/snippet/user",
+		"/tutorial//test": "/tutorial/test",
+	} {
+		location := target
+		for range 2 { // one redirect cleans the path, and the next adds the slash
+			location = cmp.Or(get(location, "").Header().Get("Location"), location)
+		}
+		if location != want {
+			t.Errorf("GET %s leads to %s, want %s", target, location, want)
 		}
 	}
 }
