@@ -106,14 +106,15 @@ func TestDashboard(t *testing.T) {
 }
 
 // Five users under 50/second fixed get their 250 requests early in each second. The page must show
-// that rate from the start, and say so if the machine sends fewer requests than the form asks for.
+// that rate from the start, and say so if the demo sends fewer requests than the form asks for.
+// Requests that wait for an answer, as after a fault, are no such shortfall.
 func TestDashboardShowsTrueRates(t *testing.T) {
 	p := openDashboard(t, startDemo(t), 1280, 900, "light")
 	got := evaluate[[]string](p, `(async () => {
 		const {Series} = await import("./series.js"), {show} = await import("./load.js"), series = new Series();
 		for (let t = 200; t <= 5000; t += 200) {
 			const allowed = 250 * Math.floor(t / 1000) + Math.min(250, .6 * (t % 1000));
-			series.add({t, began: 0, allowed: {1: allowed}, denied: .6 * t - allowed, most: t / 4});
+			series.add({t, began: 0, sent: .6 * t, allowed: {1: allowed}, denied: .1 * t, most: t / 4});
 		}
 		const summary = rate => {
 			show({load: {users: 5, rate, over: 0, allowed: 0, median: 0, savedTokens: 0}, replicas: [], unity: "settled"}, series);
@@ -121,7 +122,7 @@ func TestDashboardShowsTrueRates(t *testing.T) {
 		};
 		return [[...new Set(series.points.map(p => Math.round(p.rate.allowed[1])))].join(), summary(600), summary(1000)];
 	})()`)
-	want := []string{"250", "5 users send 600 requests per second", "5 users send 600 requests per second, because this machine is too busy for 1,000"}
+	want := []string{"250", "5 users send 600 requests per second", "5 users send 600 requests per second, because the demo can't keep up with 1,000"}
 	if !slices.Equal(got, want) {
 		t.Errorf("the rates and the summaries are %q, want %q", got, want)
 	}

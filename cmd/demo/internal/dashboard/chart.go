@@ -24,6 +24,7 @@ type point struct {
 
 // counts are the requests of some period.
 type counts struct {
+	Sent    int64         `json:"sent"`    // including the requests that have no answer
 	Allowed map[int]int64 `json:"allowed"` // by replica number
 	Denied  int64         `json:"denied"`
 	Most    float64       `json:"most"` // the most that the limit allows
@@ -60,7 +61,7 @@ func (c chart) lastMinute(p point, most float64) counts {
 	}
 	distance := func(q point) int64 { return max(q.Time-start, start-q.Time) }
 	before := slices.MinFunc(c, func(a, b point) int { return cmp.Compare(distance(a), distance(b)) })
-	minute := counts{Allowed: map[int]int64{}, Denied: p.Denied - before.Denied}
+	minute := counts{Sent: p.Sent - before.Sent, Allowed: map[int]int64{}, Denied: p.Denied - before.Denied}
 	for number, n := range p.Allowed {
 		minute.Allowed[number] = n - before.Allowed[number]
 	}

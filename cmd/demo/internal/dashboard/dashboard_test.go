@@ -322,6 +322,27 @@ func TestLoad(t *testing.T) {
 	})
 }
 
+// The page tells a slow machine from a fault by the requests that were sent, so those count even if no
+// replica answers.
+func TestUnansweredRequestsCountAsSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 1)
+		c.replicas[0].Frozen = true
+		d := New(c)
+		defer d.Close()
+		defer d.open()()
+		post(d, "/api/load", `{"users":1,"rate":10,"limit":"10/minute"}`, nil)
+		time.Sleep(70 * time.Second)
+		p := d.shown().lastPoint()
+		if p.Sent < 695 || p.Sent > 705 || p.allAllowed()+p.Denied != 0 {
+			t.Errorf("counts after 70 s = %+v, want about 700 sent, and none answered", p.counts)
+		}
+		if sent := p.Minute.Sent; sent < 595 || sent > 605 {
+			t.Errorf("sent in the last minute = %d, want about 600", sent)
+		}
+	})
+}
+
 // Two standalone replicas stand for the sides of a split. Each allows a whole window.
 func TestDoubledWindowIsOver(t *testing.T) {
 	for _, limit := range []string{"100/minute fixed", "100/minute sliding"} {

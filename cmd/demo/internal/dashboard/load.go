@@ -25,6 +25,7 @@ type load struct {
 
 	began   time.Duration
 	ended   atomic.Bool
+	sent    atomic.Int64                       // requests that the users have sent, answered or not
 	allowed [MaxReplicaNumber + 1]atomic.Int64 // allowed requests by replica number
 	denied  atomic.Int64
 	tally   atomic.Pointer[tally]
@@ -109,7 +110,7 @@ func (l *load) addsUp() bool {
 
 // totals returns the counts from the start of the load until now, which counts from epoch.
 func (l *load) totals(epoch time.Time, now time.Duration) counts {
-	c := counts{Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.maxAllowed(epoch, now)}
+	c := counts{Sent: l.sent.Load(), Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.maxAllowed(epoch, now)}
 	for number := range l.allowed {
 		if n := l.allowed[number].Load(); n > 0 {
 			c.Allowed[number] = n
@@ -148,6 +149,7 @@ func (d *Dashboard) runLoad(ctx context.Context, l *load) {
 
 // dispatch sends request i to a replica that is ready. The users take turns.
 func (d *Dashboard) dispatch(l *load, i int64, due time.Time) {
+	l.sent.Add(1)
 	// Pick the replica by multiples of the golden ratio. Unlike round robin, this also spreads each
 	// single user's requests evenly.
 	_, fraction := math.Modf(float64(i) * math.Phi)

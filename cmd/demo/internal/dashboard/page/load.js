@@ -43,7 +43,7 @@ export function show({load, replicas, unity, sidesDecideAlone}, series) {
     form.elements.slack.checked = load.slack;
   }
   setText($("title"), title(replicas, unity, sidesDecideAlone));
-  setText($("summary"), summary(load, unity, series.answeredPerSecond()));
+  setText($("summary"), summary(load, unity, series.sentPerSecond()));
   const last = series.last();
   setText($("chartTitle"), series.addsUp ? "Requests in the last minute" : "Requests per second");
   $("saved").hidden = !(series.addsUp && load.savedTokens > 0);
@@ -70,12 +70,12 @@ function title(replicas, unity, sidesDecideAlone) {
   return members > 1 ? `${members} replicas share one limit` : "One limit for all replicas";
 }
 
-function summary(load, unity, answered) {
+function summary(load, unity, sent) {
   if (unity === "unknown") return "These are its last figures. The page reconnects when the demo runs again.";
   const users = load.users > 1 ? `${format(load.users)} users send` : "A user sends";
-  const isBehind = load.rate >= 100 && answered < .9 * load.rate; // a lower rate is too uneven to tell
+  const isBehind = load.rate >= 100 && sent < .9 * load.rate; // a lower rate is too uneven to tell
   const requests = isBehind
-    ? `${format(Number(answered.toPrecision(2)))} requests per second, because this machine is too busy for ${format(load.rate)}`
+    ? `${format(Number(sent.toPrecision(2)))} requests per second, because the demo can't keep up with ${format(load.rate)}`
     : `${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second`;
   const slack = load.slack ? ` with a slack of ${format(load.slackTokens)}` : "";
   const where = {split: "on each side of the split", apart: "in each group of replicas"}[unity] ?? "whichever replicas answer";

@@ -1,6 +1,6 @@
-// The data of the chart. A point {t, began, allowed, denied, most} has counts since the start of the
-// load: allowed requests by replica, denied requests, and the most that the limit allows. If the
-// chart shows sums, the point's minute has the same counts for the last minute.
+// The data of the chart. A point {t, began, sent, allowed, denied, most} has counts since the start of
+// the load: sent requests, allowed requests by replica, denied requests, and the most that the limit
+// allows. If the chart shows sums, the point's field minute has the same counts for the last minute.
 
 import {format, reducedMotion} from "./palette.js";
 
@@ -9,7 +9,7 @@ const smoothing = 2000; // a rate is the mean of this time
 const warmUp = 500; // the start of a load, which is in no rate
 const delay = 400; // between the newest point and the right edge, so that the chart moves evenly
 const units = {day: 86400, hour: 3600, minute: 60, second: 1}; // in seconds
-const nothing = {allowed: {}, denied: 0, most: 0};
+const nothing = {sent: 0, allowed: {}, denied: 0, most: 0};
 
 export class Series {
   points = [];
@@ -46,7 +46,7 @@ export class Series {
     if (!b || t <= a.t) return a;
     const part = (t - a.t) / (b.t - a.t), between = (x = 0, y = 0) => x + part * (y - x);
     const allowed = Object.fromEntries(Object.keys(b.allowed).map(n => [n, between(a.allowed[n], b.allowed[n])]));
-    return {allowed, denied: between(a.denied, b.denied), most: between(a.most, b.most)};
+    return {sent: between(a.sent, b.sent), allowed, denied: between(a.denied, b.denied), most: between(a.most, b.most)};
   }
 
   // now returns the time at the right edge of the chart.
@@ -67,11 +67,9 @@ export class Series {
     return p?.rate ? this.height(p) : nothing;
   }
 
-  // answeredPerSecond returns the newest rate of all requests, or nothing if the load has only just started.
-  answeredPerSecond() {
-    const rate = this.points.at(-1)?.rate;
-    return rate && sum(rate.allowed) + rate.denied;
-  }
+  // sentPerSecond returns the newest rate at which the users send requests, or undefined if the load has
+  // only just started. Answers can lag behind that rate, because requests wait for a silent replica.
+  sentPerSecond() { return this.points.at(-1)?.rate?.sent; }
 
   // amount returns a number of last as a text, with a word such as "allowed".
   amount(n, word = "") {
@@ -95,7 +93,7 @@ export class Series {
 // difference returns the growth from the counts q to the counts p, times a factor.
 function difference(p, q, factor) {
   const allowed = Object.fromEntries(Object.keys(p.allowed).map(n => [n, (p.allowed[n] - (q.allowed[n] ?? 0)) * factor]));
-  return {allowed, denied: (p.denied - q.denied) * factor, most: (p.most - q.most) * factor};
+  return {sent: (p.sent - q.sent) * factor, allowed, denied: (p.denied - q.denied) * factor, most: (p.most - q.most) * factor};
 }
 
 export const sum = numbers => Object.values(numbers).reduce((a, b) => a + b, 0);
