@@ -14,6 +14,7 @@ func TestDashboardLater(t *testing.T) {
 	p := openDashboard(t, startDemo(t), 1280, 900, "light")
 	t.Run("labels of the chart", func(t *testing.T) { testChartLabels(page{t, p.ctx}) })
 	t.Run("news of a split", func(t *testing.T) { testSplitNews(page{t, p.ctx}) })
+	t.Run("headline", func(t *testing.T) { testHeadline(page{t, p.ctx}) })
 }
 
 // chartTexts is a function that returns the texts on a chart after some seconds of a load. The limit
@@ -52,6 +53,23 @@ func testChartLabels(p page) {
 		isOnAxis := func(text string) bool { return text == "now" || strings.ContainsAny(text[:1], "0123456789") }
 		if got := slices.DeleteFunc(texts, isOnAxis); !slices.Equal(got, tt.want) {
 			p.t.Errorf("labels after %d s at %d/s = %q, want %q", tt.seconds, tt.rate, got, tt.want)
+		}
+	}
+}
+
+// The page says that the replicas share a limit only while they are one cluster.
+func testHeadline(p page) {
+	for unity, want := range map[string]bool{"settled": true, "changing": true, "split": false, "apart": false, "merging": false} {
+		lead := evaluate[string](p, fmt.Sprintf(`(async () => {
+			const {Series} = await import("./series.js"), {show} = await import("./load.js");
+			const load = {users: 5, rate: 10, over: 0, allowed: 0, median: 0, savedTokens: 0};
+			show({load, replicas: [{state: "ready"}, {state: "ready"}], unity: %q}, new Series());
+			return document.querySelector(".lead").textContent;
+		})()`, unity))
+		for _, claim := range []string{"share one limit", "whichever replicas answer"} {
+			if got := strings.Contains(lead, claim); got != want {
+				p.t.Errorf("a %s cluster: the page says %q = %t, want %t", unity, claim, got, want)
+			}
 		}
 	}
 }

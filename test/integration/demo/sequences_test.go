@@ -100,6 +100,13 @@ func TestLogShowsTheSumOfASplit(t *testing.T) {
 	v.press("split")
 	v.awaitLine("now uses 300 on side A and 400 on side B")
 	v.press("heal")
+	v.await("the sides have merged", func(s pageState) bool {
+		hasMerged := strings.Contains(s.log(), "all replicas share the limit again")
+		if s.Unity == "changing" && !hasMerged {
+			t.Fatal("the page shows one cluster before the sides have merged")
+		}
+		return hasMerged
+	})
 	v.awaitLine("the cluster has counted 900")
 }
 

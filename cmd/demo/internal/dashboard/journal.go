@@ -21,6 +21,8 @@ type journal struct {
 	records map[int]*record // by the replica's number
 	isSplit bool
 	network change // the latest start or end of a split
+
+	wasDivided bool // the running replicas were split or apart, and haven't settled since
 }
 
 // record is what the journal knows of the latest replica with a number.
@@ -86,10 +88,27 @@ func newJournal(o observation) journal {
 
 // advance takes the next observation, and returns what has happened since the previous one.
 func (j *journal) advance(o observation, now time.Duration) []line {
+	switch o.unityOfRunning() {
+	case split, apart:
+		j.wasDivided = true
+	case settled:
+		j.wasDivided = false
+	}
 	return slices.Concat(
 		j.noteEnds(o, now), j.noteRunning(o, now),
 		j.reportFailovers(o, now), j.reportJoins(o, now), j.reportNetwork(o, now),
 	)
+}
+
+// unity returns the unity of o, the latest observation, as the page shows it. After a split, the replicas
+// first list each other as members, and only later agree on one owner for each partition. In between, o
+// alone looks like any other change, although both sides still decide separately.
+func (j *journal) unity(o observation) unity {
+	u := o.unity()
+	if u == changing && j.wasDivided {
+		return merging
+	}
+	return u
 }
 
 // sorted returns the records by number.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/cluster"
+	"github.com/shoal-dev/shoal/ring"
 )
 
 func TestJournal(t *testing.T) {
@@ -45,6 +46,40 @@ func TestJournal(t *testing.T) {
 		}
 		if !slices.Equal(got, tt.want) {
 			t.Errorf("%s: log = %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+// Replicas that have decided separately share no limit until they have settled, although they know each
+// other earlier.
+func TestUnityAfterADivision(t *testing.T) {
+	r := converged(newReplicas(3)...)
+	twoOwners := slices.Clone(r)
+	twoOwners[2].status.Ownership.Owned = ring.Partitions
+	sides := map[string]int{"replica-3": 1}
+	for _, tt := range []struct {
+		name string
+		seen []observation
+		want []unity
+	}{
+		{"a split, and later a crash",
+			[]observation{{r, sides}, {twoOwners, nil}, {twoOwners, nil}, {r, nil}, {r[:2], nil}},
+			[]unity{split, merging, merging, settled, changing}},
+		{"two clusters without a split",
+			[]observation{{slices.Concat(converged(r[:2]...), converged(r[2])), nil}, {twoOwners, nil}, {r, nil}},
+			[]unity{apart, merging, settled}},
+		{"a split whose other side has ended, and a start",
+			[]observation{{r, sides}, {converged(r[:2]...), sides}, {twoOwners, nil}},
+			[]unity{split, split, changing}},
+	} {
+		j := newJournal(observation{replicas: r})
+		var got []unity
+		for _, o := range tt.seen {
+			j.advance(o, time.Second)
+			got = append(got, j.unity(o))
+		}
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("%s: unity() = %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }

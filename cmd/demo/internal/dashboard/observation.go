@@ -74,6 +74,7 @@ type unity string
 const (
 	split    unity = "split"    // the network is split
 	apart    unity = "apart"    // the network is whole, but some replicas haven't found each other
+	merging  unity = "merging"  // after split or apart, until settled; only journal.unity returns it
 	changing unity = "changing" // one cluster, whose members or partitions are changing
 	settled  unity = "settled"  // one cluster, with each partition in its place
 )

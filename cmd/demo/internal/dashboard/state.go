@@ -18,7 +18,7 @@ type pageState struct {
 func (d *Dashboard) publish() {
 	l, now := d.load.Load(), d.now()
 	u := update{
-		Run: d.began.UnixMilli(), Time: now.Milliseconds(), Unity: d.observed.unity(),
+		Run: d.began.UnixMilli(), Time: now.Milliseconds(), Unity: d.journal.unity(d.observed),
 		Replicas: d.journal.statuses(d.observed), Load: l.status(d.observed, now),
 		SidesDecideAlone: d.observed.sidesDecideAlone(), SplitNews: d.splitNews,
 	}

@@ -66,6 +66,7 @@ function title(replicas, unity, sidesDecideAlone) {
   if (unity === "unknown") return "The demo isn't responding";
   if (unity === "split") return sidesDecideAlone ? "The network is split, so each side counts alone" : "The network is split";
   if (unity === "apart") return "The replicas count apart until they find each other";
+  if (unity === "merging") return "The replicas are becoming one cluster again";
   const members = replicas.filter(r => r.state === "ready" || r.state === "frozen").length;
   return members > 1 ? `${members} replicas share one limit` : "One limit for all replicas";
 }
@@ -78,7 +79,11 @@ function summary(load, unity, sent) {
     ? `${format(Number(sent.toPrecision(2)))} requests per second, because the demo can't keep up with ${format(load.rate)}`
     : `${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second`;
   const slack = load.slack ? ` with a slack of ${format(load.slackTokens)}` : "";
-  const where = {split: "on each side of the split", apart: "in each group of replicas"}[unity] ?? "whichever replicas answer";
+  const where = {
+    split: "on each side of the split",
+    apart: "in each group of replicas",
+    merging: "but two replicas may still count the same user separately",
+  }[unity] ?? "whichever replicas answer";
   return `${users} ${requests}. The limit for each user is ${load.limit}${slack}, ${where}.`;
 }
 
