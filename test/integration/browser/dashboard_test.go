@@ -152,7 +152,7 @@ func TestTutorials(t *testing.T) {
 		t.Errorf("the demo: %v\n%s", err, &demo.Stderr)
 	}
 	p.waitFor(press + `, true`)
-	p.waitFor(`[...document.querySelectorAll(".answer")].every(a => a.matches(".failed") && /isn't responding/.test(a.textContent))`)
+	p.waitFor(`[...document.querySelectorAll(".answer")].every(a => a.matches(".failed") && /didn't answer/.test(a.textContent))`)
 }
 
 // figure returns a JavaScript expression for a number on the page.

@@ -50,6 +50,7 @@ func TestDashboardOnAPhone(t *testing.T) {
 	p.waitForText("#zones button:last-child", "Kill zone-b")
 
 	testRefusedSlack(t, p)
+	testLostConnection(p)
 
 	if err := demo.Stop(os.Interrupt); err != nil {
 		t.Errorf("the demo: %v\n%s", err, &demo.Stderr)
@@ -74,6 +75,31 @@ func testRefusedSlack(t *testing.T, p page) {
 	p.picture("phone-error")
 	p.click("#closeError")
 	p.waitFor(`document.getElementById("error").hidden`)
+}
+
+// The error of a command that got no answer ends with the outage. Other errors stay.
+func testLostConnection(p page) {
+	reconnectAfter := func(duringOutage func()) {
+		evaluate[bool](p, `window.realFetch = fetch; window.fetch = () => Promise.reject(new TypeError("offline")); true`)
+		p.waitForText("#title", "The demo isn't responding")
+		duringOutage()
+		evaluate[bool](p, `window.fetch = realFetch; true`)
+		p.waitFor(`!document.querySelector("#replicas .unknown")`)
+	}
+	reconnectAfter(func() {
+		p.click("#again")
+		p.waitFor(`/didn't answer/.test(document.querySelector("#error:not([hidden])")?.innerText)`)
+	})
+	if !evaluate[bool](p, `document.getElementById("error").hidden`) {
+		p.t.Errorf("the connection is back, but the page says %q", p.text("#errorText"))
+	}
+
+	p.send("nonsense")
+	p.waitFor(`/isn't a limit/.test(document.querySelector("#error:not([hidden])")?.innerText)`)
+	reconnectAfter(func() {})
+	if evaluate[bool](p, `document.getElementById("error").hidden`) {
+		p.t.Error("an outage has hidden the error of the form")
+	}
 }
 
 // A browser has six connections to a host for all its tabs, so no tab may keep one.

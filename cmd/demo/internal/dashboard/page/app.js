@@ -1,6 +1,7 @@
 // The page asks for the demo's state five times a second, and shows it.
 
 import {Chart} from "./chart.js";
+import {hideNoAnswer} from "./command.js";
 import {Series} from "./series.js";
 import * as events from "./events.js";
 import * as load from "./load.js";
@@ -15,6 +16,7 @@ const chart = new Chart($("chart"), series);
 
 const refreshInterval = 200, requestTimeout = 5000; // milliseconds
 let last; // the latest state
+let isConnected = true; // the latest request for the state got an answer
 
 // fetchState returns the state with the points and events that are new, or nothing after an error.
 async function fetchState() {
@@ -48,6 +50,8 @@ async function refresh() {
   const isAnotherRun = state && last && state.run !== last.run;
   if (isAnotherRun) return location.reload();
   setTimeout(refresh, refreshInterval);
+  if (state && !isConnected) hideNoAnswer();
+  isConnected = Boolean(state);
   last = state ?? last;
   if (last) show(state ?? unknown(last));
 }

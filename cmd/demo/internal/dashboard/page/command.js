@@ -3,6 +3,8 @@
 const errorBox = document.getElementById("error");
 const errorText = document.getElementById("errorText");
 
+const noAnswer = "The demo didn't answer this command.";
+
 document.getElementById("closeError").addEventListener("click", () => { errorBox.hidden = true; });
 
 // command returns nothing, or a failure {error, field}.
@@ -17,13 +19,18 @@ export async function command(control, name, body = {}) {
   return failure;
 }
 
+// hideNoAnswer hides the error of a command that got no answer. Call it when the demo answers again.
+export function hideNoAnswer() {
+  if (errorText.textContent === noAnswer) errorBox.hidden = true;
+}
+
 async function post(name, body) {
   try {
     const response = await fetch("api/" + name, {method: "POST", headers: {"Content-Type": "application/json"}, body: JSON.stringify(body)});
     const answer = await response.json();
     return response.ok ? undefined : answer;
   } catch {
-    return {error: "The demo isn't responding."};
+    return {error: noAnswer};
   }
 }
 

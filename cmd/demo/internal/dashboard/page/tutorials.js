@@ -24,7 +24,7 @@ async function send(path, options, answer) {
     if (remaining !== null) answer.textContent += ` (X-RateLimit-Remaining: ${remaining})`;
   } catch {
     answer.className = "answer failed";
-    answer.textContent = "The demo isn't responding.";
+    answer.textContent = "The demo didn't answer this request.";
   }
 }
 
