@@ -13,6 +13,7 @@ import (
 func TestDashboardLater(t *testing.T) {
 	p := openDashboard(t, startDemo(t), 1280, 900, "light")
 	t.Run("labels of the chart", func(t *testing.T) { testChartLabels(page{t, p.ctx}) })
+	t.Run("labels on a phone", func(t *testing.T) { testLabelsFit(page{t, p.ctx}) })
 	t.Run("news of a split", func(t *testing.T) { testSplitNews(page{t, p.ctx}) })
 	t.Run("headline", func(t *testing.T) { testHeadline(page{t, p.ctx}) })
 }
@@ -54,6 +55,40 @@ func testChartLabels(p page) {
 		if got := slices.DeleteFunc(texts, isOnAxis); !slices.Equal(got, tt.want) {
 			p.t.Errorf("labels after %d s at %d/s = %q, want %q", tt.seconds, tt.rate, got, tt.want)
 		}
+	}
+}
+
+// No text of a narrow chart is cut off, wherever an event is, and however long the limit's text is.
+func testLabelsFit(p page) {
+	cut := evaluate[[]string](p, `(async () => {
+		const {Series} = await import("./series.js"), {Chart} = await import("./chart.js"), series = new Series(), cut = [];
+		series.load = {addsUp: true, perSecond: 1e6 / 60, period: 60, savedTokens: 1000, slack: true};
+		for (let t = 1000; t <= 60000; t += 1000) {
+			const counts = {allowed: {1: t}, denied: 0, most: 2e6};
+			series.add({t, began: 0, ...counts, minute: counts});
+		}
+		const canvas = document.body.appendChild(document.createElement("canvas")), draw = canvas.getContext("2d");
+		canvas.style.cssText = "width: 270px; height: 240px"; // as on a screen of 320 px
+		let left = 0, marks = 0; // the events are clipped at left
+		draw.rect = x => { left ||= x; };
+		draw.clearRect = () => { left = 0; };
+		draw.fillText = (text, x, y, maxWidth = Infinity) => {
+			const width = Math.min(draw.measureText(text).width, maxWidth);
+			const begin = x - width * {left: 0, center: .5, right: 1}[draw.textAlign];
+			const isMark = text.startsWith("replica");
+			if (isMark) marks++;
+			if (begin < (isMark ? left : 0) || begin + width > 270) cut.push(text + " at " + Math.round(begin));
+		};
+		for (let t = 1000; t < 60000; t += 2000) {
+			const chart = new Chart(canvas, series);
+			chart.mark([{t, kind: "thaw", text: "replica-3 runs again"}]);
+			chart.draw();
+		}
+		canvas.remove();
+		return marks === 30 ? cut : [...cut, "only " + marks + " of 30 events"];
+	})()`)
+	if len(cut) > 0 {
+		p.t.Errorf("these texts are cut off: %q", cut)
 	}
 }
 

@@ -20,8 +20,11 @@ function heightNeeded({allowed, denied, most}) {
 }
 
 // drawBadge draws a text above the point (x, y). It begins at x, or ends there if it is aligned "right".
+// A text that would pass the left edge of the canvas, as on a phone, is drawn narrower.
 function drawBadge(draw, text, x, y, align) {
-  const width = draw.measureText(text).width + 14, begin = align === "right" ? x - width : x;
+  const padding = 14, wanted = draw.measureText(text).width + padding;
+  const begin = align === "right" ? Math.max(0, x - wanted) : x;
+  const width = align === "right" ? x - begin : wanted;
   draw.fillStyle = variable("--text");
   draw.beginPath();
   draw.roundRect(begin, y - 27, width, 20, 6);
@@ -29,7 +32,7 @@ function drawBadge(draw, text, x, y, align) {
   draw.fillStyle = variable("--card");
   draw.textAlign = "center";
   draw.textBaseline = "middle";
-  draw.fillText(text, begin + width / 2, y - 16.5);
+  draw.fillText(text, begin + width / 2, y - 16.5, width - padding);
 }
 
 export class Chart {
@@ -60,7 +63,7 @@ export class Chart {
     draw.clip();
     this.drawAreas(draw, points, heights, x, y);
     this.drawCut(draw, points, heights, x, left, width - right);
-    this.drawMarks(draw, x, width - right, height);
+    this.drawMarks(draw, x, left, width - right, height);
     this.drawLimit(draw, points, heights, x, y);
     draw.restore();
     this.drawLabels(draw, visible, y, Math.max(left, x(points[0].t)), width - right); // on a phone they may cover the axis
@@ -132,15 +135,16 @@ export class Chart {
 
   // drawMarks draws the events. The texts have two rows. A text without room is left out, so the
   // newest comes first. The texts are drawn last, and hide the lines behind them.
-  drawMarks(draw, x, edge, height) {
-    this.marks = this.marks.filter(e => x(e.t) > -200);
+  drawMarks(draw, x, left, edge, height) {
+    this.marks = this.marks.filter(e => x(e.t) >= left);
     draw.strokeStyle = variable("--muted");
     const labels = [];
     const begins = [edge, edge]; // of the leftmost text in each row
     for (const e of this.marks.toReversed()) {
       const at = Math.round(x(e.t)) + .5, width = draw.measureText(e.text).width + 10;
       const rowFor = begin => begins.findIndex(next => begin + width <= next + 1);
-      const begin = rowFor(at) >= 0 ? at : at - width; // right of the line, or else left of it
+      // A text goes right of its line, or else as far left of the line as the chart has room.
+      const begin = rowFor(at) >= 0 ? at : Math.max(left, at - width);
       const row = rowFor(begin);
       draw.beginPath();
       draw.moveTo(at, row > 0 ? 15 : 0);
