@@ -13,6 +13,7 @@ import (
 func TestDashboardLater(t *testing.T) {
 	p := openDashboard(t, startDemo(t), 1280, 900, "light")
 	t.Run("labels of the chart", func(t *testing.T) { testChartLabels(page{t, p.ctx}) })
+	t.Run("text of the limit", func(t *testing.T) { testLimitText(page{t, p.ctx}) })
 	t.Run("labels on a phone", func(t *testing.T) { testLabelsFit(page{t, p.ctx}) })
 	t.Run("news of a split", func(t *testing.T) { testSplitNews(page{t, p.ctx}) })
 	t.Run("headline", func(t *testing.T) { testHeadline(page{t, p.ctx}) })
@@ -58,11 +59,36 @@ func testChartLabels(p page) {
 	}
 }
 
+// The text of the limit names all that its line includes. Five users have 100/minute each.
+func testLimitText(p page) {
+	for _, tt := range []struct {
+		savedTokens, slackTokens, line int
+		want                           string
+	}{
+		{0, 0, 500, "500/minute"},
+		{0, 50, 750, "500/minute + slack"},
+		{0, 0, 1000, "500/minute + another window"},
+		{0, 50, 1250, "500/minute + another window + slack"},
+		{100, 0, 1000, "500/minute + saved tokens"},
+		{100, 50, 1250, "500/minute + saved tokens + slack"},
+	} {
+		got := evaluate[string](p, fmt.Sprintf(`import("./series.js").then(({Series}) => {
+			const series = new Series(), counts = {allowed: {}, denied: 0, most: %d};
+			series.load = {addsUp: true, users: 5, perSecond: 500 / 60, period: 60, savedTokens: %d, slackTokens: %d};
+			series.add({t: 5000, began: 0, ...counts, minute: counts});
+			return series.limitText();
+		})`, tt.line, tt.savedTokens, tt.slackTokens))
+		if got != tt.want {
+			p.t.Errorf("limitText() for %+v = %q", tt, got)
+		}
+	}
+}
+
 // No text of a narrow chart is cut off, wherever an event is, and however long the limit's text is.
 func testLabelsFit(p page) {
 	cut := evaluate[[]string](p, `(async () => {
 		const {Series} = await import("./series.js"), {Chart} = await import("./chart.js"), series = new Series(), cut = [];
-		series.load = {addsUp: true, perSecond: 1e6 / 60, period: 60, savedTokens: 1000, slack: true};
+		series.load = {addsUp: true, perSecond: 1e6 / 60, period: 60, savedTokens: 1000, slackTokens: 500};
 		for (let t = 1000; t <= 60000; t += 1000) {
 			const counts = {allowed: {1: t}, denied: 0, most: 2e6};
 			series.add({t, began: 0, ...counts, minute: counts});

@@ -78,15 +78,25 @@ export class Series {
     return (this.addsUp ? `${number} ${word} in a minute` : `${number}/s ${word}`).replace("  ", " ").trim();
   }
 
-  // limitText returns the limit of all users together, such as "250/s" or "50/hour + saved tokens". Only
-  // sums show what passes on top of it for long.
+  // limitText describes the chart's line: the limit of all users together, such as "250/s". A line of sums
+  // also includes what may pass on top of the limit, so the text names that: "50/hour + saved tokens".
   limitText() {
-    const {perSecond, period, savedTokens, queues} = this.load;
+    const {perSecond, period} = this.load;
     if (!this.addsUp) return `${format(perSecond)}/s`;
     const seconds = Math.max(60, period), unit = Object.keys(units).find(u => seconds % units[u] === 0) ?? "second";
     const per = seconds === units[unit] ? `/${unit}` : ` per ${format(seconds / units[unit])} ${unit}s`;
-    const extra = queues ? " + queues" : " + saved tokens";
-    return format(perSecond * seconds) + per + (savedTokens > 0 ? extra : "");
+    return [format(perSecond * seconds) + per, ...this.extras(perSecond * seconds)].join(" + ");
+  }
+
+  // extras returns the names of all that lifts a line of sums above count, the limit's own number.
+  extras(count) {
+    const {savedTokens, queues, users, slackTokens} = this.load, names = [];
+    // A minute can overlap one more window than it holds, such as two windows of "100/minute fixed aligned".
+    const isAboveLimit = this.last().most > Math.round(count) + users * slackTokens;
+    if (savedTokens > 0) names.push(queues ? "queues" : "saved tokens");
+    else if (isAboveLimit) names.push("another window");
+    if (slackTokens > 0) names.push("slack");
+    return names;
   }
 }
 
