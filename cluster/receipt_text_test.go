@@ -1,8 +1,8 @@
 package cluster
 
 import (
-	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"testing"
 
@@ -48,12 +48,32 @@ func TestReceiptAsText(t *testing.T) {
 	})
 }
 
-// The last bytes are those that earlier builds read.
+// During a deploy, one release settles the receipts of another, so the bytes of a header must never change.
 func TestReceiptHeaderLayout(t *testing.T) {
-	for kind, end := range map[opaque.Kind]string{opaque.Charged: "\x00\x00", opaque.Turn: "\x00\x01", opaque.Free: "\x01\x00", opaque.Place: "\x01\x01"} {
-		h := receiptHeader{1, 2, 3, 4, newUint24(5), -6, 7, 8, kind == opaque.Turn, kind}
-		if want, _ := binary.Append(nil, binary.BigEndian, h); !bytes.Equal(h.appendTo(nil), want) || !bytes.HasSuffix(want, []byte(end)) {
-			t.Errorf("appendTo() = %x, want %x, which must end with %x", h.appendTo(nil), want, end)
+	const start = "01" + "00000002" + "0000000000000003" + "04" + "000005" +
+		"fffffffffffffffa" + "0000000000000007" + "0000000000000008"
+	for _, tt := range []struct {
+		degraded bool
+		kind     opaque.Kind
+		hex      string
+	}{
+		{false, opaque.Charged, start + "00" + "0000"},
+		{true, opaque.Charged, start + "01" + "0000"},
+		{false, opaque.Turn, start + "00" + "0001"},
+		{false, opaque.Free, start + "00" + "0100"},
+		{false, opaque.Place, start + "00" + "0101"},
+	} {
+		header := receiptHeader{
+			Version: 1, Number: 2, Serial: 3, Halves: 4, Settlements: newUint24(5),
+			UnixNano: -6, Tokens: 7, Waived: 8, Degraded: tt.degraded, Kind: tt.kind,
+		}
+		encoded := header.appendTo(nil)
+		if got := hex.EncodeToString(encoded); got != tt.hex {
+			t.Errorf("appendTo(%+v) = %s, want %s", header, got, tt.hex)
+		}
+		var decoded receiptHeader
+		if _, err := binary.Decode(encoded, binary.BigEndian, &decoded); decoded != header || err != nil {
+			t.Errorf("Decode(%x) = %+v, %v; want %+v", encoded, decoded, err, header)
 		}
 	}
 }
