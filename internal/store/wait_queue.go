@@ -8,7 +8,7 @@ import "cmp"
 // Callers come back at any position, and each needs the sum of the tokens ahead of it. So the line is a
 // treap whose nodes keep the totals of their subtrees, and each operation takes O(log n) time (Seidel and
 // Aragon, Randomized Search Trees, 1996).
-type line struct {
+type waitQueue struct {
 	root        *place
 	bySerial    map[uint64]*place
 	lastArrival int64 // of any caller so far
@@ -16,13 +16,13 @@ type line struct {
 
 // A position orders the callers of a line.
 type position struct {
-	rank    uint64 // 0 unless the caller has a low priority; see rankOf
+	class   uint64 // 0 unless the caller has a low priority; see priorityClassOf
 	arrived int64
 	serial  uint64 // random; breaks a tie
 }
 
 func (p position) compare(q position) int {
-	return cmp.Or(cmp.Compare(p.rank, q.rank), cmp.Compare(p.arrived, q.arrived), cmp.Compare(p.serial, q.serial))
+	return cmp.Or(cmp.Compare(p.class, q.class), cmp.Compare(p.arrived, q.arrived), cmp.Compare(p.serial, q.serial))
 }
 
 // A place is one caller in line.
@@ -32,46 +32,46 @@ type place struct {
 	due     int64 // when the caller was told to expect its turn
 	expires int64 // when the caller is presumed dead, unless it has asked again
 
-	left, right *place
-	subtree     total
-	nextToLapse *place // the place of the subtree that expires first
+	left, right  *place
+	subtree      total
+	nextToExpire *place // the place of the subtree that expires first
 }
 
 // total counts some places.
 type total struct{ callers, tokens int64 }
 
-// has reports whether a place has the serial. l may be nil.
-func (l *line) has(serial uint64) bool { return l != nil && l.bySerial[serial] != nil }
+// has reports whether a place has the serial. q may be nil.
+func (q *waitQueue) has(serial uint64) bool { return q != nil && q.bySerial[serial] != nil }
 
 // put adds a place, or replaces the one with the same serial.
-func (l *line) put(p *place) {
-	l.remove(p.serial)
-	before, rest := l.root.split(p.position)
-	l.root = join(join(before, p.recount()), rest)
-	l.bySerial[p.serial] = p
+func (q *waitQueue) put(p *place) {
+	q.remove(p.serial)
+	before, rest := q.root.split(p.position)
+	q.root = join(join(before, p.recount()), rest)
+	q.bySerial[p.serial] = p
 }
 
 // remove removes the place with the serial, if there is one.
-func (l *line) remove(serial uint64) {
-	if p := l.bySerial[serial]; p != nil {
-		l.root = l.root.without(p)
-		delete(l.bySerial, serial)
+func (q *waitQueue) remove(serial uint64) {
+	if p := q.bySerial[serial]; p != nil {
+		q.root = q.root.without(p)
+		delete(q.bySerial, serial)
 	}
 }
 
 // removeExpired removes the places of callers that haven't come back.
-func (l *line) removeExpired(now int64) {
-	for l.root != nil && l.root.nextToLapse.expires <= now {
-		l.remove(l.root.nextToLapse.serial)
+func (q *waitQueue) removeExpired(now int64) {
+	for q.root != nil && q.root.nextToExpire.expires <= now {
+		q.remove(q.root.nextToExpire.serial)
 	}
 }
 
 // before returns the total of the places before a position. A nil line has none.
-func (l *line) before(at position) (sum total) {
-	if l == nil {
+func (q *waitQueue) before(at position) (sum total) {
+	if q == nil {
 		return sum
 	}
-	for p := l.root; p != nil; {
+	for p := q.root; p != nil; {
 		if p.compare(at) >= 0 {
 			p = p.left
 			continue
@@ -85,8 +85,8 @@ func (l *line) before(at position) (sum total) {
 
 // callerAfter returns the place of the caller that waits for the next token after the given number, and
 // the tokens of all callers before it. The place is nil if the whole line needs no more.
-func (l *line) callerAfter(tokens int64) (p *place, before int64) {
-	for p = l.root; p != nil; {
+func (q *waitQueue) callerAfter(tokens int64) (p *place, before int64) {
+	for p = q.root; p != nil; {
 		switch start := before + p.left.total().tokens; {
 		case tokens < start:
 			p = p.left
@@ -109,15 +109,15 @@ func (p *place) total() total {
 
 // recount updates what p knows about its subtree, and returns p.
 func (p *place) recount() *place {
-	p.subtree, p.nextToLapse = total{1, p.tokens}, p
+	p.subtree, p.nextToExpire = total{1, p.tokens}, p
 	for _, child := range [...]*place{p.left, p.right} {
 		if child == nil {
 			continue
 		}
 		p.subtree.callers += child.subtree.callers
 		p.subtree.tokens += child.subtree.tokens
-		if child.nextToLapse.expires < p.nextToLapse.expires {
-			p.nextToLapse = child.nextToLapse
+		if child.nextToExpire.expires < p.nextToExpire.expires {
+			p.nextToExpire = child.nextToExpire
 		}
 	}
 	return p
