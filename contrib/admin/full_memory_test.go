@@ -36,6 +36,8 @@ func TestKeyWithoutRoom(t *testing.T) {
 		}
 		s.want(s.ask("POST", "/peek", form("rule", "login", "key", "ann")), `"Exists":false`)
 		s.wantTopKeyWithoutUsage("ann")
+		s.wantNot(s.browse("/peek", form("rule", "login", "key", "bob")), "No usage")
+		s.want(s.lookUp("ann"), "The memory is full, so the customer shares a bucket with others under login.")
 
 		s.want(s.ask("POST", "/reset", form("rule", "login", "key", "penalized")), "nothing has changed in the bucket that it shares")
 		if d := s.take("penalized"); d.Reason == bucket.ByPenalty {

@@ -157,7 +157,7 @@ func TestFirstLineNamesFullMemory(t *testing.T) {
 		time.Sleep(time.Minute + time.Second) // until the sweep
 		page := serverOn(s.T, r.Node, admin.Options{})
 		page.want(page.ask("GET", "/", nil), "The memory for buckets is full")
-		page.want(page.ask("POST", "/peek", form("exact", "19999"), "Accept", "text/html"), "a bucket that it shares with other keys")
+		page.want(page.ask("POST", "/peek", form("exact", "19999"), "Accept", "text/html"), "the key shares a bucket with others")
 
 		for i := range 1000 {
 			r.MustReset(rule, strconv.Itoa(i))

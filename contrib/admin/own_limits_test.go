@@ -56,7 +56,7 @@ func TestNoVerdictWithoutTheCustomersLimit(t *testing.T) {
 		}
 		idle := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: db.listed})
 		for tenant, tt := range map[string]struct{ limit, fact, want string }{
-			"big": {"50/hour fixed", "tenant warn: 20 used. Denied", "Allowed for"}, "small": {"2/hour fixed", "tenant plain: 2 used. Allowed", "Denied: "},
+			"big": {"50/hour fixed", "tenant warn: 20 used. That leaves 0", "20 of 50 used, 30 left"}, "small": {"2/hour fixed", "tenant plain: 2 used. That leaves 8", "Denied. "},
 		} {
 			lookup := form("rule", "tenant", "key", tenant)
 			idle.wantCards(idle.browse("/peek", lookup), tt.fact+" if the customer has the usual 10 per hour fixed.")
@@ -67,12 +67,11 @@ func TestNoVerdictWithoutTheCustomersLimit(t *testing.T) {
 			idle.want(idle.browse("/peek", lookup), tt.want)
 		}
 		page := idle.browse("/peek", form("key", "big"))
-		idle.want(page, "<span>20 used</span>")
-		idle.wantNot(page, " left")
+		idle.want(page, "<b>If the limit is 10 per hour fixed</b>")
 		idle.want(idle.confirm("/give", form("rule", "tenant", "key", "big", "tokens", "1")), "Per hour fixed: from 20 used to 19.")
 		idle.want(idle.browse("/peek", form("key", "nosuchcustomer")), "Check for a typo")
 		idle.ask("POST", "/block", form("rule", "tenant", "key", "big", "until", "1h"))
-		idle.want(idle.ask("POST", "/peek", form("rule", "tenant", "key", "big")), "Denied: the key is blocked")
+		idle.want(idle.ask("POST", "/peek", form("rule", "tenant", "key", "big")), "Denied. The key is blocked")
 	})
 }
 
@@ -88,7 +87,7 @@ func TestCustomerWithOtherPeriodsGetsNoVerdict(t *testing.T) {
 		idle := serverOn(c.T, c.Replicas[1].Node, admin.Options{Rules: db.listed})
 		w := idle.browse("/peek", form("key", "acme"))
 		idle.want(w, "has another period, leaves no usage here")
-		idle.wantCards(w, "tenant plain: No usage. Allowed if the customer has the usual")
+		idle.wantCards(w, "tenant plain: No usage.")
 		idle.want(idle.browse("/peek", form("key", "acme", "limit", contract.Text())), "Options.Find")
 	})
 }
@@ -100,7 +99,7 @@ func TestExampleOfAnOwnLimitFitsTheRule(t *testing.T) {
 		ownlimit.Report(t.Context(), s.node, rule)
 		_, example, _ := strings.Cut(s.ask("POST", "/peek", form("key", "acme", "limit", "5000")).Body.String(), "write the limit as “")
 		example, _, _ = strings.Cut(example, "”")
-		s.want(s.browse("/peek", form("key", "acme", "limit", example)), "No usage: ")
+		s.want(s.browse("/peek", form("key", "acme", "limit", example)), "Only a check of the limit that you entered. No usage.")
 	}
 }
 
@@ -121,14 +120,14 @@ func TestCallsOfTheAPI(t *testing.T) {
 		for key, address := range map[string]string{"eve": "192.0.2.77", `a|b\`: "2001:db8::7"} {
 			take(fmt.Sprintf(`{"rule": "quota", "key": %q, "address": %q, "cost": 1000}`, key, address))
 			page := idle.browse("/peek", form("field:key", key, "field:address", address))
-			idle.want(page, "Denied: ")
+			idle.want(page, "Denied. ")
 			idle.want(idle.confirm("/reset", rowForm(page, "reset")), "from 1,000 used to 0.")
 		}
 		acme := form("rule", "quota", "key", "acme")
 		take(`{"rule": "quota", "key": "acme", "cost": 1000}`)
-		idle.want(idle.ask("POST", "/peek", acme), "Denied: ")
+		idle.want(idle.ask("POST", "/peek", acme), "Denied. ")
 		take(`{"rule": "quota", "key": "acme", "limit": "5000/month calendar"}`)
-		idle.want(idle.ask("POST", "/peek", acme), "1,001 used. Denied if the customer has the usual 1,000 per calendar month.")
+		idle.want(idle.ask("POST", "/peek", acme), "1,001 used. That leaves 0 if the customer has the usual 1,000 per calendar month.")
 		idle.want(idle.browse("/limit", form("rule", "quota", "all", "keys", "limit", "1200/month calendar", "until", "1h")), "lowers everybody who has more than 1,200")
 	})
 }
@@ -140,10 +139,10 @@ func TestFindKnowsTheOwnLimit(t *testing.T) {
 	}})
 	serveBy(s.node, db.of)("big", 20)
 	w := s.browse("/peek", form("field:header X-Tenant", "big"))
-	s.wantCards(w, "tenant warn: 20 used. Denied if")
+	s.wantCards(w, "tenant warn: 20 used. That leaves 0 if")
 
 	w = s.browse("/peek", form("field:customer", "big", "field:header X-Tenant", "big"))
-	s.want(w, "Allowed for a cost of 1.")
+	s.want(w, "20 of 50 used, 30 left")
 	s.wantNot(w, "Unknown")
 	s.wantResult(s.confirm("/limit", form("field:customer", "big", "rule", "tenant", "limit", "60/hour fixed", "until", "1h")), "good", "has 60 per hour")
 }
@@ -170,7 +169,7 @@ func TestEnteredLimitStays(t *testing.T) {
 	s.want(s.ask("POST", "/peek", form("key", "big", "limit", "5000")), `"Error":"limit: write the limit as`)
 
 	page = s.browse("/peek", rowForm(page, "peek", count, "60"))
-	s.wantCards(page, "tenant good: Only a check of the limit that you entered. Allowed", "api plain")
+	s.wantCards(page, "tenant plain: Only a check of the limit that you entered. 20 of 60 used, 40 left", "api plain")
 	page = s.confirm("/give", rowForm(page, "give", "tokens", "5"))
 	s.wantResult(page, "good", "5 tokens back")
 	s.want(page, "15 used, 45 left")
@@ -195,8 +194,8 @@ func TestOwnLimitWithTwoParts(t *testing.T) {
 		s.use(s.rules[1], "acme", 1)
 		page := s.lookUp("acme")
 		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "")),
-			"api warn: Only a check of the limit that you entered. 2,000 used. Denied if the customer has the usual 1,000 per calendar month (quota).")
-		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "9000")), "api good", "search good: Allowed")
+			"api warn: Only a check of the limit that you entered. 2,000 used. That leaves 0 if the customer has the usual 1,000 per calendar month (quota).")
+		s.wantCards(s.browse("/peek", rowForm(page, "peek", rate, "5000", quotaField, "9000")), "api plain: Only a check of the limit that you entered. 2,000 of 5,000 used", "search plain")
 		s.use(own, "hasty", 20)
 		s.wantCards(s.browse("/peek", rowForm(s.lookUp("hasty"), "peek", rate, "20")), "api bad") // whatever the quota is
 		s.wantEffects(s.ask("POST", "/limit", rowForm(page, "limit", quotaField, "20000", "until", "1h")),
@@ -224,7 +223,7 @@ func TestRaiseOfALowerOwnLimitInVain(t *testing.T) {
 	withOwnLimit(t, "quota = 1000/month calendar", "quota = 500/month calendar", func(s *server, own *bucket.Rule) {
 		setup.Must(s, s.node.ImportQuota(s.Context(), own, "acme", 700, time.Now()))
 		page := s.confirm("/limit", rowForm(s.lookUp("acme"), "limit", quotaField, "600", "until", "1h"))
-		s.wantResult(page, "warn", "But the key is denied under api: the limit of 600")
+		s.wantResult(page, "warn", "But the key is denied under api. 700 of 600 used")
 		s.wantCards(page, "api bad: Denied")
 	})
 }
@@ -262,7 +261,7 @@ func TestOwnLimitOfZero(t *testing.T) {
 func TestOwnLimitOfADirectCall(t *testing.T) {
 	s := newServer(t)
 	s.use(bucket.MustRule("login", "50/hour; 100/day"), "big", 20)
-	s.wantCards(s.lookUp("big"), "login bad: Denied: the limit of 2 per hour")
+	s.wantCards(s.lookUp("big"), "login bad: Denied. 20 of 2 used")
 }
 
 // An override gives one plan a verdict, but the customer has the other plan.
@@ -274,7 +273,9 @@ func TestDenialUnderOnePlanIsNoVerdict(t *testing.T) {
 	serve("big", 20)
 	s.ask("POST", "/limit", form("rule", "tenant@trial", "all", "keys", "limit", "8/hour fixed", "until", "1h"))
 	page := s.browse("/peek", form("key", "big"))
-	s.want(page, "<b>If on tenant@trial</b>: Denied: ")
+	if got := cardsOf(page)[0].plans["tenant@trial"]; !strings.HasPrefix(got, "Denied.") {
+		t.Errorf("the verdict on trial is %q, want a denial", got)
+	}
 	s.wantNot(page, "verdict bad")
 	if !serve("big", 1) {
 		t.Error("big is denied")
@@ -310,7 +311,7 @@ func TestTopKeyIsJudgedByTheCurrentRule(t *testing.T) {
 		serve("globex", 1)
 		s.want(s.send("GET", "/", nil), "8 of 3 per calendar month")
 		w := s.browse("/peek", form("rule", "api", "exact", "acme"))
-		s.wantCards(w, "api bad: Denied: the limit of 3 per calendar month")
+		s.wantCards(w, "api bad: Denied. 8 of 3 used this month")
 		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "5")), "warn", "is still denied")
 		s.wantResult(s.confirm("/give", form("rule", "api", "exact", "acme", "tokens", "1")), "good", "1 token back")
 		w = s.confirm("/limit", form("rule", "api", "exact", "acme", "limit", "200/month calendar", "until", "1h"))
@@ -334,10 +335,9 @@ func TestOwnLimitsAfterAWeekend(t *testing.T) {
 			s.use(own, key, tt.used)
 		}
 		time.Sleep(3 * bucket.Day)
-		for key, fact := range map[string]string{"big": "api warn: 20,000 used. Denied", "small": "api plain: 100 used. Allowed"} {
+		for key, fact := range map[string]string{"big": "api warn: 20,000 used. That leaves 0", "small": "api plain: 100 used. That leaves 900"} {
 			page := s.browse("/peek", form("key", key))
 			s.wantCards(page, fact+" if the customer has the usual 1,000 per calendar month.")
-			s.wantNot(page, " left")
 		}
 		s.want(s.send("GET", "/", nil), "100 of 100 per calendar month") // among the top keys
 		s.want(s.browse("/limit", form("rule", "api", "key", "big", "limit", "2000/month calendar", "until", "1h")), "the key has used 20,000, so it will be denied")
@@ -352,8 +352,7 @@ func TestOwnLimitAfterAnOverride(t *testing.T) {
 	s.want(s.browse("/peek", form("key", "big")), "55 used, 5 left")
 	s.endAll("tenant")
 	page := s.browse("/peek", form("key", "big"))
-	s.wantCards(page, "tenant warn: 55 used. Denied if the customer has the usual 10 per hour fixed.")
-	s.wantNot(page, " left")
+	s.wantCards(page, "tenant warn: 55 used. That leaves 0 if the customer has the usual 10 per hour fixed.")
 }
 
 // A block decides, but what is left still depends on the customer's limit.
@@ -361,12 +360,12 @@ func TestBlockedKeyWithAnOwnLimit(t *testing.T) {
 	s, _ := withTenants(t)
 	s.ask("POST", "/block", form("rule", "tenant", "key", "big", "until", "1h"))
 	page := s.browse("/peek", form("key", "big"))
-	s.want(page, "Denied: the key is blocked")
-	s.wantNot(page, " left")
+	s.want(page, "Denied. The key is blocked")
+	s.want(page, "<b>If the limit is 10 per hour fixed</b>")
 }
 
-// The customer has used up an own limit of 3. No firm "Allowed" can be the reason.
-func TestLowerOwnLimitComesBeforeFirmVerdicts(t *testing.T) {
+// The customer has used up an own limit of 3. The known limits, which are fuller but have room, can't be the reason.
+func TestLowerOwnLimitComesBeforeLimitsWithRoom(t *testing.T) {
 	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
 		s.rules = nil
 		for i := range 55 {
@@ -376,15 +375,14 @@ func TestLowerOwnLimitComesBeforeFirmVerdicts(t *testing.T) {
 		s.rules = append(s.rules, bucket.MustRule("own", "100/hour"))
 		ownlimit.Report(s.Context(), s.node, s.rules[55])
 		s.use(bucket.MustRule("own", "3/hour"), "acme", 3)
-		s.ask("POST", "/limit", form("rule", "plain9", "key", "acme", "limit", "20/hour", "until", "1h"))
 		page := s.lookUp("acme")
-		s.wantCards(page, "own plain: 3 used. Allowed if the customer has the usual 100 per hour.", "plain9 good", "plain0 good")
+		s.wantCards(page, "own plain: 3 used. That leaves 97 if the customer has the usual 100 per hour.", "plain0 plain")
 		s.ask("POST", "/block", form("rule", "plain8", "key", "acme", "until", "1s"))
 		s.wantCards(s.lookUp("acme"), "plain8 bad", "own plain")
 		time.Sleep(time.Minute)
 
 		page = s.browse("/peek", rowForm(page, "peek", "count:100 per 1 hour", "3"))
 		s.wantCards(page, "own bad: Only a check")
-		s.wantCards(s.confirm("/limit", rowForm(page, "limit", "count:3 per 1 hour", "9", "until", "1h")), "own good: Allowed")
+		s.wantCards(s.confirm("/limit", rowForm(page, "limit", "count:3 per 1 hour", "9", "until", "1h")), "own plain: 3 of 9 used")
 	})
 }

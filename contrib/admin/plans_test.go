@@ -42,21 +42,29 @@ func (s *server) lookUp(key string) *httptest.ResponseRecorder {
 	return s.browse("/peek", form("field:key", key))
 }
 
-// choose presses a plan's button in the first form after marker.
-func (s *server) choose(page *httptest.ResponseRecorder, marker, plan string) *httptest.ResponseRecorder {
+// lookUpFrom sends the lookup form of a page.
+func (s *server) lookUpFrom(page *httptest.ResponseRecorder, pairs ...string) *httptest.ResponseRecorder {
 	s.Helper()
-	s.want(page, `<button name="field:plan" value="`+plan+`">`)
-	return s.browse("/peek", formIn(page, marker, "peek", "field:plan", plan))
+	return s.browse("/peek", formIn(page, `<form id="lookup"`, "peek", pairs...))
+}
+
+const planQuestion = "Which plan does the customer have?"
+
+// choose presses a plan's button.
+func (s *server) choose(page *httptest.ResponseRecorder, plan string) *httptest.ResponseRecorder {
+	s.Helper()
+	s.want(page, `<button name="field:plan" value="`+plan+`"`)
+	return s.browse("/peek", formIn(page, `<form id="plan"`, "peek", "field:plan", plan))
 }
 
 func TestImportInventsNoLimit(t *testing.T) {
 	withQuotas(t, func(s *server, free, _ *bucket.Rule) {
 		setup.Must(s, s.node.ImportQuota(s.Context(), free, "acme", 1300, time.Now()))
 		page := s.lookUp("acme")
-		s.want(page, "<b>Per calendar month (quota)</b><span>1,300 used; the period ends in 31 days</span>")
+		s.wantCards(page, "api warn: 1,300 used. That fills 2 of 3 plans: trial, free.")
 		s.wantNot(page, "of the 1,300")
 
-		change := rowForm(s.choose(page, `id="by-plan"`, "free"), "limit", quotaField, "1200", "until", "1h")
+		change := rowForm(s.choose(page, "free"), "limit", quotaField, "1200", "until", "1h")
 		question := s.browse("/limit", change)
 		s.want(question, "api@free: from 1,000 per calendar month (quota) to 1,200 per calendar month (quota).")
 		s.want(question, "Note that the key has used 1,300, so it will be denied under 1,200 per calendar month (quota).")
@@ -76,18 +84,18 @@ func TestDowngradeDependsOnThePlan(t *testing.T) {
 	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
 		s.use(gold, "acme", 50_000)
 		page := s.lookUp("acme")
-		s.wantCards(page, "search plain: No usage", "api warn: It depends on the plan.")
-		if c := cardsOf(page); len(c) != 2 || c[1].isOpen || !c[1].isByPlan || !strings.HasPrefix(c[1].plans["api@free"], "Denied") {
-			s.Errorf("the cards are %+v, want one closed card for all plans, in the last group", c)
+		s.wantCards(page, "api warn: 50,000 used. That fills 2 of 3 plans: trial, free.", "search plain: No usage")
+		if c := cardsOf(page); len(c) != 2 || c[0].isOpen || !strings.HasPrefix(c[0].plans["api@free"], "Denied") {
+			s.Errorf("the cards are %+v, want one closed card for all plans", c)
 		}
-		s.want(page, "Under 1 rule, it depends on the plan.")
-		s.wantNot(page, "verdict good")
+		s.wantSummary(page, "warn: key acme The plan decides under api.")
+		s.want(page, planQuestion)
 		s.wantNot(page, "Nothing is known")
-		s.want(s.ask("POST", "/peek", form("key", "acme")), "This applies only if the customer has this plan. Allowed")
+		s.want(s.ask("POST", "/peek", form("key", "acme")), "If on api@gold: 50,000 of 100,000 used")
 
-		page = s.choose(page, `<form id="plan"`, "free")
-		s.wantCards(page, "api@free bad: Denied: the limit of 1,000 per calendar month (quota) is used up.")
-		s.wantCards(s.choose(page, `<form id="plan"`, "gold"), "api@gold good: Allowed", "search plain")
+		page = s.choose(page, "free")
+		s.wantCards(page, "api@free bad: Denied. 50,000 of 1,000 used this month, 0 left. The denial lasts 31 days.")
+		s.wantCards(s.choose(page, "gold"), "api@gold plain: 50,000 of 100,000 used this month, 50,000 left.", "search plain")
 	})
 }
 
@@ -98,19 +106,18 @@ func TestPlansThatAgreeShareAVerdict(t *testing.T) {
 		s.use(gold, "banned", 1)
 		setup.Must(s, s.node.Block(s.Context(), gold, "banned", time.Hour))
 		for key, want := range map[string]string{
-			"light": "api good: Allowed on every plan.", "heavy": "api bad: Denied on every plan.",
-			"banned": "api bad: Denied: the key is blocked", "amce": "api plain: No usage: nothing",
+			"light": "api plain: 50 used. That leaves 50 if on trial.", "heavy": "api bad: Denied on every plan.",
+			"banned": "api bad: Denied. The key is blocked", "amce": "api plain: No usage.",
 		} {
 			page := s.lookUp(key)
 			s.wantCards(page, want, "search plain")
-			s.wantNot(page, "depends on the plan")
-			s.wantNot(s.ask("POST", "/peek", form("key", key)), "applies only if")
+			s.wantNot(page, planQuestion)
 		}
 		s.want(s.lookUp("amce"), "Nothing is known")
 
 		ownlimit.Report(s.Context(), s.node, free)
-		for key, want := range map[string]string{"light": "api plain: Allowed", "heavy": "api warn: Denied", "amce": "api plain: No usage. Allowed"} {
-			s.wantCards(s.lookUp(key), want+" on every plan if the customer has its usual limits.")
+		for key, want := range map[string]string{"light": "api plain: 50", "heavy": "api warn: 100,000"} {
+			s.wantCards(s.lookUp(key), want+" used. What is left depends on the plan, and on the customer's own limit.")
 		}
 	})
 }
@@ -134,15 +141,16 @@ func TestDenialComesBeforeThePlans(t *testing.T) {
 			s.wantCards(page, "plain169 bad: Denied")
 			cards := cardsOf(page)
 			for i, c := range cards {
-				if c.isOpen != (i == 0) || c.isByPlan != (i >= 50) || c.isByPlan && len(c.plans) != 3 {
+				if c.isOpen != (i == 0) || 1 <= i && i <= exceeded && len(c.plans) != 3 {
 					s.Errorf("card %d is %+v", i, c)
 				}
 			}
-			s.want(page, fmt.Sprintf("<b>%d rules</b> that may deny on some plans", exceeded))
+			s.wantSummary(page, fmt.Sprintf("bad: key acme Denied by plain169. The plan decides under api0, api1, api2 and %d more.", exceeded-3))
+			s.want(page, planQuestion)
 			s.want(page, fmt.Sprintf("leaves out %d more buckets", 200-len(cards)))
-			page = s.choose(page, `id="by-plan"`, "gold")
-			s.wantCards(page, "plain169 bad: Denied", "api0@gold good: Allowed")
-			s.wantNot(page, `id="by-plan"`)
+			page = s.choose(page, "gold")
+			s.wantCards(page, "plain169 bad: Denied", "api0@gold plain: 5,000 of 100,000")
+			s.wantNot(page, planQuestion)
 		})
 	}
 }
@@ -153,20 +161,18 @@ func TestPlanHidesNoRuleAndEndsWithTheCustomer(t *testing.T) {
 		s.use(s.rules[3], "acme", 1)
 		s.rules = append(s.rules, bucket.MustRule("export", "1/day"), bucket.MustRule("export@partner", "9/day"))
 		s.use(s.rules[4], "acme", 1)
-		page := s.choose(s.lookUp("acme"), `data-rule="api"`, "gold")
-		want := []string{"search bad: Denied", "export warn: It depends on the plan.", "api@gold good: Allowed"}
+		page := s.choose(s.lookUp("acme"), "gold")
+		want := []string{"search bad: Denied", "export warn: 1 used. That fills 1 of 2 plans: no plan.", "api@gold plain"}
 		s.wantCards(page, want...)
-		s.wantCards(s.choose(page, `<form id="plan"`, "@"), "search bad", "export bad", "api warn")
+		s.wantCards(s.choose(page, "@"), "search bad", "export bad", "api warn")
 
 		// It outlasts an action, and a form for all keys.
 		given := s.confirm("/give", formIn(page, `data-rule="api@gold"`, "give", "tokens", "1"))
-		s.wantCards(given, "api@gold good", "search bad")
+		s.wantCards(given, "api@gold plain", "search bad")
 		s.wantCards(s.answer("/mode", formIn(given, `id="all"`, "mode", "mode", "off", "until", "1h"), "canceled"), want...)
 
-		_, lookup, _ := strings.Cut(given.Body.String(), `<form id="lookup"`)
-		if lookup, _, _ = strings.Cut(lookup, "</form>"); strings.Contains(lookup, "selected") || len(hiddenFields(lookup)) > 0 {
-			s.Errorf("the next lookup would keep the plan: %s", lookup)
-		}
+		s.wantSummary(s.lookUpFrom(given, "field:key", "acme"), "bad: key acme, on gold Denied")
+		s.wantSummary(s.lookUpFrom(given, "field:key", "globex"), "warn: key globex Nothing is known")
 	})
 }
 
@@ -174,9 +180,9 @@ func TestTopKeyNamesNoPlan(t *testing.T) {
 	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
 		s.use(gold, "acme", 5000)
 		page := s.browse("/peek", formIn(s.send("GET", "/", nil), `id="top"`, "peek", "exact", "acme"))
-		s.wantCards(page, "api warn: It depends on the plan.")
-		page = s.confirm("/give", rowForm(s.choose(page, `class="bucket"`, "gold"), "give", "tokens", "1"))
-		s.wantCards(s.choose(page, `<form id="plan"`, "free"), "api@free bad")
+		s.wantCards(page, "api warn: 5,000 used. That fills 2 of 3 plans")
+		page = s.confirm("/give", rowForm(s.choose(page, "gold"), "give", "tokens", "1"))
+		s.wantCards(s.choose(page, "free"), "api@free bad")
 	})
 }
 
@@ -186,9 +192,9 @@ func TestActionsThatNeedNoPlan(t *testing.T) {
 		s.use(gold, "acme", 5000)
 		s.use(s.rules[2], "acme", 5)
 		page := s.confirm("/block", formIn(s.lookUp("acme"), `data-rule="api"`, "block", "until", "1h"))
-		s.wantCards(page, "api bad: Denied: the key is blocked")
+		s.wantCards(page, "api bad: Denied. The key is blocked")
 		page = s.confirm("/unblock", rowForm(page, "unblock"))
-		s.wantResult(page, "warn", "But the key is still denied if the customer has api@free: the limit of 1,000")
+		s.wantResult(page, "warn", "But the key is still denied if the customer has api@free. 5,000 of 1,000 used")
 		page = s.confirm("/reset", rowForm(page, "reset"))
 		s.wantResult(page, "good", "all its tokens")
 		s.want(page, "Per hour: from 5 used to 0.")
@@ -204,7 +210,7 @@ func TestQueueOfAnUnknownLimit(t *testing.T) {
 		s.wantCards(s.lookUp("acme"), "provider warn: Waiting: 30 callers. For how long depends on the plan.")
 		ownlimit.Report(s.Context(), s.node, rules[0])
 		page := s.browse("/peek", form("field:key", "acme", "field:plan", "@"))
-		s.want(page, "Paced if the customer has the usual 60 per hour burst 1. Waiting for a turn: 30 callers. For how long depends on the customer")
+		s.want(page, "That leaves 0 if the customer has the usual 60 per hour burst 1. Waiting for a turn: 30 callers. For how long depends on the customer")
 	})
 }
 
@@ -214,14 +220,14 @@ func TestEditedRuleIsFirm(t *testing.T) {
 		s.use(bucket.MustRule("api", "5/hour"), "acme", 5)
 		s.rules = []*bucket.Rule{bucket.MustRule("api", "3/hour")}
 		page := s.lookUp("acme")
-		s.wantCards(page, "api bad: Denied: the limit of 3 per hour")
+		s.wantCards(page, "api bad: Denied. 5 of 3 used")
 		page = s.confirm("/limit", rowForm(page, "limit", "count:3 per 1 hour", "4", "until", "1h"))
 		s.want(page, "api: from 3 per hour to 4 per hour.")
-		s.wantResult(page, "warn", "But the key is still denied under api: the limit of 4 per hour")
+		s.wantResult(page, "warn", "But the key is still denied under api. 5 of 4 used")
 
 		s.use(s.rules[0], "globex", 3)
 		s.rules = []*bucket.Rule{bucket.MustRule("api", "6/hour")}
-		s.wantCards(s.lookUp("globex"), "api good: Allowed for a cost of 1.")
+		s.wantCards(s.lookUp("globex"), "api plain: 3 of 6 used, 3 left")
 	})
 }
 
@@ -257,7 +263,7 @@ func TestWhatIsKnownAboutACustomer(t *testing.T) {
 		exception.Attach(s.rules[3], []exception.Exception{{Key: "partner", Change: bucket.Change{Limits: s.rules[3].Limits()}}})
 		s.want(s.lookUp("amce"), "Nothing is known")
 		s.wantNot(s.lookUp("partner"), "Nothing is known")
-		s.wantCards(s.lookUp("partner"), "search plain")
+		s.wantCards(s.lookUp("partner"), "total plain", "search plain")
 	})
 	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
 		page := s.browse("/peek", form("field:key", "", "field:plan", "gold"))
@@ -280,21 +286,20 @@ func TestLookupSaysThatItShowsACopy(t *testing.T) {
 
 func TestLowPriorityHasItsOwnVerdict(t *testing.T) {
 	withQuotas(t, func(s *server, _, _ *bucket.Rule) {
-		const denial = " bad: Denied: the limit of 100 per hour has no tokens left for requests of low priority."
+		const denial = " bad: Denied. "
 		normal, batch := bucket.MustRule("api", "100/hour"), bucket.MustRule("api@batch", "100/hour; low priority 50%")
 		s.rules = []*bucket.Rule{normal, batch}
 		s.use(batch, "acme", 50)
-		page := s.choose(s.lookUp("acme"), `<form id="plan"`, "batch")
-		s.wantCards(page, "api@batch"+denial)
-		s.want(page, "is reserved for others")
-		s.wantCards(s.confirm("/give", rowForm(page, "give", "tokens", "1")), "api@batch good")
+		page := s.choose(s.lookUp("acme"), "batch")
+		s.wantCards(page, "api@batch"+denial+"50 of 100 used, 0 left, at 100 per hour. The last 50 are reserved")
+		s.wantCards(s.confirm("/give", rowForm(page, "give", "tokens", "1")), "api@batch warn: 49 of 100 used, 1 left")
 
 		s.rules = []*bucket.Rule{normal.LowPriority(51)}
 		s.want(s.ask("POST", "/peek", form("key", "acme")), `"Allowed":false`)
 
 		// Two routes share the bucket, and are no plans.
 		s.rules = append(s.rules, normal)
-		s.wantCards(s.lookUp("acme"), "api"+denial, "api good")
+		s.wantCards(s.lookUp("acme"), "api"+denial, "api plain: 49 of 100 used, 51 left")
 		s.wantEffects(s.ask("POST", "/give", form("rule", "api", "key", "acme", "tokens", "1")), "Per hour: from 49 used to 48.")
 		s.wantEffects(s.ask("POST", "/limit", form("rule", "api", "key", "acme", "limit", "200/hour", "until", "1h")), "api: from 100 per hour to 200 per hour.")
 	})
@@ -310,9 +315,9 @@ func TestRuleThatLacksTheChosenPlanComesFirst(t *testing.T) {
 		s.use(mix, "acme", 5)
 		s.use(free, "acme", 1)
 		page := s.browse("/peek", form("field:key", "acme", "field:plan", "free"))
-		s.wantCards(page, "mix warn: It depends on the plan.", "api@free good")
-		if c := cardsOf(page)[0]; !c.isOpen || !strings.HasPrefix(c.plans["mix"], "Denied") {
-			s.Errorf("the first card is %+v, want it open, with the denial", c)
+		s.wantCards(page, "mix warn: 5 used. That fills 1 of 2 plans: no plan.", "api@free plain")
+		if c := cardsOf(page)[0]; !strings.HasPrefix(c.plans["mix"], "Denied") {
+			s.Errorf("the first card is %+v, want it with the denial", c)
 		}
 	})
 }

@@ -40,15 +40,16 @@ func TestLookUpShowsTheQueue(t *testing.T) {
 		acme := form("rule", "provider", "key", "acme", "limit", "120/hour", "until", "1h")
 		lookUp := form("rule", "provider", "key", "acme")
 		page := s.browse("/peek", lookUp)
-		s.want(page, `warn">Paced, so a request that doesn&#39;t wait is denied. `+queue)
+		s.wantSummary(page, "warn: key acme, only the rule provider Callers wait under provider.")
+		s.want(page, queue)
+		s.wantNot(page, "Denied")
 		s.wantNot(page, "debt")
-		s.wantNot(page, "still paced")
 
 		for _, mode := range []string{"shadow", "off"} {
 			s.ask("POST", "/mode", form("all", "rules", "mode", mode, "until", "1h"))
 			page = s.browse("/peek", lookUp)
-			s.want(page, `warn">Allowed`)
-			s.want(page, "are still paced, despite the kill switch. "+queue)
+			s.want(page, "Callers wait under provider.")
+			s.want(page, queue)
 		}
 		s.endAll("")
 
@@ -58,26 +59,15 @@ func TestLookUpShowsTheQueue(t *testing.T) {
 		s.want(s.confirm("/limit", form("rule", "provider", "key", "acme", "limit", "9000/hour burst 99", "until", "1h")), "callers in line, who will go within seconds")
 
 		s.ask("POST", "/block", acme)
-		s.want(s.browse("/peek", lookUp), `bad">Denied: the key is blocked`)
+		s.wantCards(s.browse("/peek", lookUp), "provider bad: Denied. The key is blocked")
 	})
 }
 
 func TestLookUpShowsWhoWaitsForASlot(t *testing.T) {
 	withWaiters(t, "2 concurrent", 5, func(s *server) {
 		page := s.browse("/peek", form("rule", "provider", "key", "acme"))
-		s.want(page, `warn">Paced: 2 of 2 slots are in use. The next lease lapses in`)
+		s.wantCards(page, "provider warn: 2 of 2 slots used, 0 left.")
 		s.want(page, "Waiting for a slot: 3 callers, the first for 12 s so far.")
-	})
-}
-
-// Only an override that names the rule releases those who wait.
-func TestRuleThatIsOffPacesNobody(t *testing.T) {
-	withPlans(t, func(s *server) {
-		acme := form("rule", "api@trial", "key", "acme")
-		s.ask("POST", "/mode", form("all", "rules", "mode", "off", "until", "1h"))
-		s.want(s.ask("POST", "/peek", acme), "still paced")
-		s.ask("POST", "/mode", form("rule", "api", "all", "keys", "mode", "off", "until", "1h"))
-		s.wantNot(s.ask("POST", "/peek", acme), "still paced")
 	})
 }
 

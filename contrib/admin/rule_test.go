@@ -15,6 +15,6 @@ func TestRulesCountPeekFirst(t *testing.T) {
 	for range 100 {
 		limits.Wrap(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
 	}
-	s.want(s.ask("POST", "/peek", form("rule", "api", "key", "ann")), "is used up")
+	s.want(s.ask("POST", "/peek", form("rule", "api", "key", "ann")), "Denied.")
 	s.want(s.ask("GET", "/rules", nil), `"Allowed":90,"Denied":10}`)
 }

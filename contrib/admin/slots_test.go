@@ -32,7 +32,7 @@ func TestSlotsAreShownAndFreed(t *testing.T) {
 		page := s.browse("/peek", form("key", "acme"))
 		_, rows, _ := strings.Cut(page.Body.String(), `class="bucket" `)
 		first, _, _ := strings.Cut(rows, `class="bucket" `)
-		for _, want := range []string{"Denied: 2 of 2 slots are in use. The next lease lapses in 50 min", "Free slots", "Change the limit", "Block this key"} {
+		for _, want := range []string{"Denied. 2 of 2 slots used, 0 left.", "the next lease lapses in 50 min", "Free slots", "Change the limit", "Block this key"} {
 			if !strings.Contains(first, want) {
 				t.Errorf("the first row lacks %q:\n%s", want, first)
 			}
@@ -44,13 +44,13 @@ func TestSlotsAreShownAndFreed(t *testing.T) {
 		page = s.confirm("/reset", rowForm(page, "reset"))
 		s.wantResult(page, "good", "leases have ended")
 		s.want(page, "Slots: from 2 used to 1.")
-		s.want(page, "Allowed: 1 of 2 slots are in use.")
+		s.want(page, "1 of 2 slots used, 1 left.")
 
 		lower := rowForm(page, "limit")
 		lower.Set("count:2 concurrent", "1")
 		lower.Set("until", "1h")
-		s.want(s.confirm("/limit", lower), "Denied: 1 of 1 slots are in use.")
-		s.wantResult(s.confirm("/reset", acme), "warn", "all its slots are in use")
+		s.want(s.confirm("/limit", lower), "Denied. 1 of 1 slots used")
+		s.wantResult(s.confirm("/reset", acme), "warn", "1 of 1 slots used")
 	})
 }
 
@@ -65,13 +65,10 @@ func TestSlotsUnderOwnLimits(t *testing.T) {
 				t.Fatal(d, err)
 			}
 		}
-		for _, path := range []string{"/peek", "/reset"} {
-			page := s.browse(path, acme)
-			s.want(page, "The key holds 4 slots. The next lease lapses in 1 h")
-			s.wantNot(page, "4 of 2")
-		}
+		s.want(s.browse("/reset", acme), "The key holds 4 slots.")
 		page := s.browse("/peek", acme)
-		s.want(page, "Denied if the customer has the usual 2 concurrent.")
+		s.wantCards(page, "slots warn: 4 used. That leaves 0 if the customer has the usual 2 concurrent.")
+		s.want(page, "the next lease lapses in 1 h")
 		s.want(page, "In place of the usual 2 concurrent<input")
 		lower := func(limit string) url.Values {
 			return form("rule", "slots", "key", "acme", "limit", limit, "until", "1h")
@@ -79,7 +76,7 @@ func TestSlotsUnderOwnLimits(t *testing.T) {
 		s.want(s.browse("/limit", lower("2 concurrent")), "slots: 2 concurrent replaces the customer&#39;s limit")
 		page = s.confirm("/limit", lower("3 concurrent"))
 		s.want(page, "slots: 3 concurrent replaces the customer&#39;s limit")
-		s.wantResult(page, "warn", "But the key is still denied under slots: all its slots are in use.")
+		s.wantResult(page, "warn", "But the key is still denied under slots. 4 of 3 slots used")
 		s.want(page, "Now 3 concurrent<input")
 		s.want(s.browse("/limit", lower("4 concurrent")), "from 3 concurrent to 4 concurrent.")
 		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 4 used to 0.", "A lease whose holder still runs counts again at its next renewal, and requests that run in a Go service keep their slots.")

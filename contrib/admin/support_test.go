@@ -165,7 +165,7 @@ func TestLookUpShowsExceptions(t *testing.T) {
 	})
 }
 
-// Denials come first, then keys with usage, and last what depends on the plan.
+// Denials come first, then what fills some plan, then the other usage.
 func TestOrderOfALookUp(t *testing.T) {
 	withPlans(t, func(s *server) {
 		search, moreSlots := bucket.MustRule("search", "1/day"), bucket.MustRule("jobs@large", "5 concurrent")
@@ -177,7 +177,7 @@ func TestOrderOfALookUp(t *testing.T) {
 			_, _, _ = s.node.AcquireLease(s.Context(), moreSlots, "acme", time.Hour)
 		}
 		page := s.browse("/peek", form("key", "acme"))
-		s.wantCards(page, "search bad: Denied", "export good: Allowed", "idle plain: No usage", "api warn: It depends", "jobs warn: It depends")
+		s.wantCards(page, "search bad: Denied", "api warn: 2,000 used. That fills 1 of 3 plans: free.", "jobs warn: 3 used. That fills 1 of 2 plans: basic.", "export plain: 1 of 9 used", "idle plain: No usage")
 		s.wantNot(page, "own limit")
 		s.wantResult(s.confirm("/reset", formIn(page, `data-rule="jobs"`, "reset")), "good", "leases have ended")
 	})
@@ -212,10 +212,10 @@ func TestTopKeyUnderAnUnknownRule(t *testing.T) {
 		tenant := bucket.MustRule("tenant", "100/second; 10/day calendar")
 		s.use(tenant, "acme", 8)
 		s.want(s.ask("GET", "/", nil), `<span class="tag warn">80 %</span><span class="note">8 of 10 per calendar day`)
-		s.want(s.browse("/peek", form("rule", "tenant", "exact", "acme")), "8 and 8 used. Allowed if the customer still has 100 per second and 10 per calendar day.")
+		s.want(s.browse("/peek", form("rule", "tenant", "exact", "acme")), "8 used. That leaves 2 if the customer still has 10 per calendar day.")
 		s.wantEffects(s.ask("POST", "/limit", form("rule", "tenant", "exact", "acme", "limit", "20/day calendar", "until", "1h")),
 			"tenant: 20 per calendar day replaces the customer's limit, whether that is lower or higher.")
-		s.want(s.ask("GET", "/", nil), `<span class="tag good">40 %</span>`)
+		s.want(s.ask("GET", "/", nil), `<span class="tag plain">40 %</span>`)
 	})
 }
 
@@ -260,7 +260,7 @@ func TestLongerOfTwoBlocksCounts(t *testing.T) {
 		s.ask("POST", "/block", eve)
 		setup.Must(s, s.node.Block(s.Context(), s.rules[0], "eve", 30*bucket.Day))
 		for _, path := range []string{"/peek", "/give"} {
-			s.want(s.ask("POST", path, eve), "the key is blocked for 30 days.")
+			s.want(s.ask("POST", path, eve), "The key is blocked for 30 days.")
 		}
 		question := s.browse("/unblock", eve)
 		s.want(question, "This ends: one key is blocked until")
@@ -352,7 +352,7 @@ func TestQuestionNamesWhatComesBack(t *testing.T) {
 func TestBlockUnderALimitOnRunningRequests(t *testing.T) {
 	s := newServer(t)
 	s.ask("POST", "/block", form("rule", "slots", "key", "alice", "until", "1h"))
-	s.want(s.ask("POST", "/peek", form("key", "alice")), "Denied: the key is blocked")
+	s.want(s.ask("POST", "/peek", form("key", "alice")), "Denied. The key is blocked")
 }
 
 func TestKillSwitchSaysWhatItSpares(t *testing.T) {

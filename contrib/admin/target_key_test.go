@@ -45,7 +45,7 @@ func TestKeyFindsACustomerUnderFirstOf(t *testing.T) {
 			if err := json.Unmarshal(w.Body.Bytes(), &peeked); err != nil || len(peeked.Buckets) != 2 || peeked.Buckets[0].Rule != "plan" {
 				t.Fatalf("POST /peek = %s, want the rule plan first, and one more", w.Body)
 			}
-			s.want(w, "is used up")
+			s.want(w, "Denied.")
 			for _, step := range []struct {
 				path       string
 				fields     []string
@@ -87,7 +87,7 @@ func TestKeyThatSelectsNoSingleClient(t *testing.T) {
 		t.Errorf("Overrides() = %v, want none", got)
 	}
 	s.want(s.ask("POST", "/block", form("rule", "two inputs", "key", "ann", "field:address", "192.0.2.1", "until", "1h")), "is blocked")
-	s.want(s.ask("POST", "/peek", form("rule", "two inputs", "key", "192.0.2.1")), "the key is blocked")
+	s.want(s.ask("POST", "/peek", form("rule", "two inputs", "key", "192.0.2.1")), "The key is blocked")
 }
 
 // client has the inputs of a request that identify its sender.

@@ -33,7 +33,7 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 			t.Errorf("status for blocked client %s = %d, want 429", tt.value, w.Code)
 		}
 	}
-	s.want(s.ask("POST", "/peek", form("key", "2001:db8::8")), "the key is blocked")
+	s.want(s.ask("POST", "/peek", form("key", "2001:db8::8")), "The key is blocked")
 	s.want(s.ask("POST", "/block", form("rule", "login", "key", "2001:db9::7", "until", "1h")), "several key functions")
 }
 
@@ -57,7 +57,7 @@ func TestKeysOfFirstOf(t *testing.T) {
 		if after := status(); before != http.StatusNotFound || after != http.StatusTooManyRequests {
 			t.Errorf("%s gets %d before its block and %d after, want 404 and 429", tt.value, before, after)
 		}
-		s.want(s.ask("POST", "/peek", form("rule", "users", "exact", tt.key)), "the key is blocked")
+		s.want(s.ask("POST", "/peek", form("rule", "users", "exact", tt.key)), "The key is blocked")
 	}
 }
 
@@ -77,7 +77,7 @@ func TestRouteFieldAsksForThePattern(t *testing.T) {
 	mux.Handle("GET /robots.txt", httpmw.New(s.node, httpmw.ClientIP()).Rule("pages", "1/hour", httpmw.PerRoute()).Wrap(http.NotFoundHandler()))
 	mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/robots.txt", nil))
 	s.want(s.ask("GET", "/", nil), "for pages; enter the pattern as registered")
-	s.want(s.ask("POST", "/peek", form("field:route", "GET /robots.txt", "field:address", "192.0.2.1")), "is used up")
+	s.want(s.ask("POST", "/peek", form("field:route", "GET /robots.txt", "field:address", "192.0.2.1")), "Denied.")
 }
 
 // A rule for Envoy without a free value, such as edge/remote_address=50.0.0.5, has only the empty
@@ -89,7 +89,7 @@ func TestEmptyKey(t *testing.T) {
 	}
 	empty := form("rule", "login", "exact", "")
 	s.want(s.ask("GET", "/", nil), `<button name="exact" value="">`)
-	s.want(s.ask("POST", "/peek", empty), "is used up")
+	s.want(s.ask("POST", "/peek", empty), "Denied.")
 	s.want(s.ask("POST", "/limit", form("rule", "login", "exact", "", "limit", "9/hour", "until", "1h")), "the empty key")
 	s.want(s.browse("/reset", empty), "ALL clients")
 	s.want(s.ask("POST", "/reset", form("rule", "login")), "login needs key")
@@ -107,8 +107,8 @@ func TestKeyWithSpaces(t *testing.T) {
 		s.take(" sp ")
 		s.take("alice")
 	}
-	s.want(s.ask("POST", "/peek", form("field:key", " alice ", "rule", "login")), "is used up")
-	s.want(s.ask("POST", "/peek", form("field:key", " sp ", "rule", "login")), "is used up")
+	s.want(s.ask("POST", "/peek", form("field:key", " alice ", "rule", "login")), "Denied.")
+	s.want(s.ask("POST", "/peek", form("field:key", " sp ", "rule", "login")), "Denied.")
 	s.want(s.ask("POST", "/reset", form("key", " sp ", "rule", "login")), "all its tokens")
 	if !s.take(" sp ").Allowed {
 		t.Error("the key with spaces is denied after POST /reset, want allowed")

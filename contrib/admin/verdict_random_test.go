@@ -3,9 +3,14 @@ package admin_test
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
+	"sort"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +20,7 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 	"github.com/shoal-dev/shoal/contrib/admin"
 	"github.com/shoal-dev/shoal/contrib/admin/internal/format"
+	"github.com/shoal-dev/shoal/httpmw"
 	"github.com/shoal-dev/shoal/internal/exception"
 	"github.com/shoal-dev/shoal/internal/ownlimit"
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
@@ -23,7 +29,7 @@ import (
 
 // Customers change plans, and their own limits rise and fall. The rules file is edited, and usage is
 // imported. Operators change limits and modes, give tokens back, and use the kill switch. After each step,
-// a random replica's page judges a customer, who then sends a request.
+// a random replica's page judges a customer, who then sends a request with a random cost.
 func TestRandomVerdicts(t *testing.T) {
 	sim.Long(t)
 	for seed := range 3 * *seeds {
@@ -52,7 +58,7 @@ type tenantWorld struct {
 	plan         map[string]int // indexes in rules
 	own          map[string]bucket.Change
 	pages        []*server
-	serveRate    func(tenant string, requests int) bool
+	route        http.Handler   // its requests have the headers X-Tenant and X-Cost
 	knownUntil   time.Time      // until when the page must know that calls have brought own limits
 	verdicts     map[string]int // counts their kinds, for the log
 }
@@ -74,7 +80,9 @@ func newTenantWorld(t *testing.T, seed int, nodes ...*cluster.Node) *tenantWorld
 	for _, node := range nodes {
 		w.pages = append(w.pages, serverOn(t, node, admin.Options{Rules: func() []*bucket.Rule { return w.rules }}))
 	}
-	w.serveRate = serveBy(nodes[0], w.ruleOf)
+	cost := httpmw.CostBy(func(r *http.Request) (int64, error) { return strconv.ParseInt(r.Header.Get("X-Cost"), 10, 64) })
+	w.route = httpmw.New(nodes[0], httpmw.Header("X-Tenant")).
+		RuleBy(func(r *http.Request) *bucket.Rule { return w.ruleOf(r.Header.Get("X-Tenant")) }, cost).Wrap(http.NotFoundHandler())
 	return w
 }
 
@@ -119,14 +127,25 @@ func (w *tenantWorld) ruleOf(key string) *bucket.Rule {
 	return rule
 }
 
+// drawCost returns the cost of a request. A request for a slot has no cost, which counts as 1.
+func (w *tenantWorld) drawCost() int64 {
+	if _, hasSlots := w.rules[0].Concurrent(); hasSlots {
+		return 1
+	}
+	return []int64{1, 1, 2, 3, 5, 12}[w.Random.IntN(6)]
+}
+
 // request sends a request of a customer, and reports whether it has passed.
-func (w *tenantWorld) request(key string) bool {
+func (w *tenantWorld) request(key string, cost int64) bool {
 	rule, node := w.ruleOf(key), w.pages[0].node
 	if ownlimit.DiffersFromFile(rule) {
 		w.knownUntil = time.Now().Add([]time.Duration{22 * time.Hour, 31 * bucket.Day}[len(w.shapes)-1])
 	}
 	if _, hasSlots := rule.Concurrent(); !hasSlots {
-		return w.serveRate(key, 1)
+		response, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
+		r.Header = http.Header{"X-Tenant": {key}, "X-Cost": {fmt.Sprint(cost)}}
+		w.route.ServeHTTP(response, r)
+		return response.Code == http.StatusNotFound
 	}
 	ownlimit.Observe(w.Context(), node, rule)
 	_, d, err := node.AcquireLease(w.Context(), rule, key, time.Minute)
@@ -172,7 +191,7 @@ func (w *tenantWorld) step() {
 		_ = s.node.ImportQuota(w.Context(), w.ruleOf(key), key, w.Random.Int64N(60), time.Now()) // fails without a quota
 	default:
 		for range w.Random.IntN(6) {
-			w.request(key)
+			w.request(key, w.drawCost())
 		}
 	}
 	time.Sleep(time.Second + 7*time.Millisecond) // for cached denials, and so that no override ends during a lookup
@@ -184,7 +203,7 @@ func (w *tenantWorld) judge(key string) {
 	rule, listed, s := w.ruleOf(key), w.rules[w.plan[key]], w.pages[w.Random.IntN(len(w.pages))]
 	isUsual := !ownlimit.DiffersFromFile(rule)
 	if !isUsual && time.Now().After(w.knownUntil) { // until a call has brought an own limit, nobody can know of any
-		w.request(key)
+		w.request(key, 1)
 		time.Sleep(time.Second)
 	}
 	withPlan := []string{"rule", "tenant", "key", key, "field:plan", cmp.Or(rule.Plan(), "@")}
@@ -192,34 +211,49 @@ func (w *tenantWorld) judge(key string) {
 	entered := s.cards(form(append(withPlan, "limit", bucket.Change{Limits: rule.Limits()}.String())...))[0]
 	usage, err := s.node.Usage(w.Context(), rule, key)
 	setup.Must(w, err)
-	usual := s.node.InForce(listed, key).Limits()
-	isAllowed := w.request(key)
+	usual, cost := s.node.InForce(listed, key).Limits(), w.drawCost()
+	// Only then do the limits alone decide, so that a request passes exactly if its cost is left.
+	isUpToLimits := s.node.InForce(rule, key).Mode() == bucket.Enforce && usage.BlockedFor == 0 && !slices.ContainsFunc(usage.Penalties, isUsedUp)
+	room := w.mostThatPasses(key)
+	isAllowed := w.request(key, cost)
 
 	for _, c := range []shownCard{alone, onPlan, entered} {
 		fail := func(what string) {
-			w.Errorf("%s has %v, has used %+v, and is allowed: %t. But the page has the wrong %s: %+v", key, rule, usage.Limits, isAllowed, what, c)
+			w.Errorf("%s has %v, has used %+v, can take %d, and a cost of %d is allowed: %t. But the page has the wrong %s: %+v", key, rule, usage.Limits, room, cost, isAllowed, what, c)
 		}
-		w.verdicts[c.tone+" "+claimOf(c.verdict)]++
-		if c.tone == "good" && !isAllowed || c.tone == "bad" && isAllowed {
+		w.verdicts[c.tone]++
+		if c.tone == "good" || c.tone == "bad" && isAllowed {
 			fail("color")
 		}
 		for _, verdict := range []string{c.verdict, c.plans[rule.FullName()]} {
-			claim, isConditional := claimOf(verdict), strings.Contains(verdict, "if the customer has")
-			if holds := isUsual || !isConditional; holds && claim != "" && (claim == "allowed") != isAllowed {
+			if strings.Contains(verdict, "Allowed") || strings.Contains(verdict, "Denied") && isAllowed {
 				fail("verdict")
 			}
 			if _, named, ok := strings.Cut(verdict, "has the usual "); ok && !slices.ContainsFunc(usual, func(l bucket.Limit) bool { return strings.HasPrefix(named, format.Limit(l)) }) {
 				fail("condition")
 			}
 		}
-		for i, u := range usage.Limits {
-			if n := c.numbers[i]; n[0] != format.Number(u.Used) || n[1] != "" && n[1] != format.Number(u.Remaining) {
-				fail("numbers")
-			}
-		}
 		if found := blockedFor.FindStringSubmatch(c.verdict); found != nil {
 			if said, _ := time.ParseDuration(found[1] + "s"); said < usage.BlockedFor {
 				fail("end of the block")
+			}
+		}
+		if len(c.plans) > 0 {
+			continue
+		}
+		meters := c.meters[:len(usage.Limits)]
+		for i, m := range meters {
+			if m.used != format.Number(usage.Limits[i].Used) {
+				fail("usage")
+			}
+		}
+		if found := statedRest.FindStringSubmatch(c.verdict); found != nil && !slices.ContainsFunc(meters, func(m shownMeter) bool { return m.left == found[1]+found[2] }) {
+			fail("rest in the first line")
+		}
+		if holds := isUsual || !hasCondition(c); holds && isUpToLimits {
+			w.verdicts["rests"]++
+			if left := leastLeft(meters); left != room || isAllowed != (cost <= left) {
+				fail("rest")
 			}
 		}
 	}
@@ -228,21 +262,47 @@ func (w *tenantWorld) judge(key string) {
 		mustBeFirm = append(mustBeFirm, onPlan)
 	}
 	for _, c := range mustBeFirm {
-		if claimOf(c.verdict) == "" || strings.Contains(c.verdict, " if ") || c.numbers[0][1] == "" {
-			w.Errorf("%s has %v, and the page can know that. But it has no firm verdict: %+v", key, rule, c)
+		isSilent := room == 0 && c.tone != "bad" && !strings.Contains(c.verdict, "The limit is 0")
+		if isSilent || hasCondition(c) || strings.Contains(c.verdict, " if ") {
+			w.Errorf("%s has %v and can take %d, and the page can know that. But it doesn't say so: %+v", key, rule, room, c)
 		}
 	}
 }
 
-var blockedFor = regexp.MustCompile(`blocked for (\d+) s`)
-
-// claimOf returns "allowed" or "denied", or "" if a verdict says neither.
-func claimOf(verdict string) string {
-	switch {
-	case strings.Contains(verdict, "Allowed"), strings.Contains(verdict, "nothing counts"):
-		return "allowed"
-	case strings.Contains(verdict, "Denied"):
-		return "denied"
+// mostThatPasses returns the highest cost, up to 1,000, that a customer's next request may have.
+func (w *tenantWorld) mostThatPasses(key string) int64 {
+	rule, node := w.ruleOf(key), w.pages[0].node
+	passes := func(cost int) bool {
+		d, err := node.Peek(w.Context(), rule, key, int64(cost))
+		setup.Must(w, err)
+		return d.Allowed
 	}
-	return ""
+	if _, hasSlots := rule.Concurrent(); hasSlots && passes(1) {
+		usage, err := node.Usage(w.Context(), rule, key)
+		setup.Must(w, err)
+		return max(1, usage.Limits[0].Remaining)
+	} else if hasSlots {
+		return 0
+	}
+	return int64(sort.Search(1000, func(cost int) bool { return !passes(cost + 1) }))
+}
+
+var (
+	blockedFor = regexp.MustCompile(`blocked for (\d+) s`)
+	statedRest = regexp.MustCompile(`(\d+) left|That leaves (\d+)`)
+)
+
+func isUsedUp(u bucket.LimitUsage) bool { return u.Remaining == 0 }
+
+func hasCondition(c shownCard) bool {
+	return slices.ContainsFunc(c.meters, func(m shownMeter) bool { return m.isConditional })
+}
+
+func leastLeft(meters []shownMeter) int64 {
+	least := int64(math.MaxInt64)
+	for _, m := range meters {
+		left, _ := strconv.ParseInt(m.left, 10, 64)
+		least = min(least, left)
+	}
+	return least
 }

@@ -150,7 +150,7 @@ func TestAdminPage(t *testing.T) {
 		}
 		get()
 		p.submit("#lookup button")
-		p.shows(card+".verdict", "Denied: the limit of 1 per hour is used up")
+		p.shows(card+".verdict", "Denied. 1 of 1 used, 0 left, at 1 per hour.")
 		p.click(card + ".reset summary")
 		p.fill(card+".reset [name=note]", "see ticket")
 		p.submit(card + ".reset button")
@@ -161,7 +161,7 @@ func TestAdminPage(t *testing.T) {
 		p.fill(card+".block [name=note]", "scraper, see ticket")
 		p.submit(card + ".block button")
 		p.submit("#question button")
-		p.shows(card+".verdict", "the key is blocked")
+		p.shows(card+".verdict", "The key is blocked")
 		p.shows("#overrides", x.rule+": one key is blocked")
 		blocked := get()
 		p.submit("#overrides button")

@@ -142,3 +142,41 @@ func TestAdminPageWorksDuringGuesses(t *testing.T) {
 	p.submit("#question button")
 	p.shows("#all", "not in use")
 }
+
+// The owner of a customer's key crashes, and support looks the customer up at once.
+func TestAdminLookupBesideADeadOwner(t *testing.T) {
+	network, rule := simnet.New(simnet.Options{}), bucket.MustRule("api", "1000/month calendar")
+	_, node := startOn(t, network, 1)
+	victim, doomed := startOn(t, network, 2)
+	url, p := serveAdmin(t, node, admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{rule} }}), newTab(t)
+	p.awaitHealth(url, "Healthy", "2 members")
+	program.AwaitTrue(t, "copies of all partitions", func() bool { return doomed.Ready() && doomed.Metrics().WithoutStandby == 0 })
+	key := "acme"
+	for i := 0; node.Locate(rule, key).Owner != "api-2"; i++ {
+		key = fmt.Sprint("acme-", i)
+	}
+	if _, err := node.Take(t.Context(), rule, key, 990); err != nil {
+		t.Fatal(err)
+	}
+	victim.Crash()
+	p.lookUp(key)
+	p.shows("#health", "Degraded")
+	p.shows("#subject", key) // the rest depends on whether the standby has the copy, or has taken over
+	p.wantOnFirstScreen("#summary")
+	p.pictures("admin-dead-owner")
+}
+
+// Invented keys have filled the memory, so a new customer shares a bucket.
+func TestAdminLookupWithFullMemory(t *testing.T) {
+	node := startNode(t, cluster.Config{Name: "api-1", MaxMemory: 1 << 20, Log: slog.New(slog.DiscardHandler)})
+	rule := bucket.MustRule("api", "1000/day")
+	for i := range 40_000 {
+		_, _ = node.Take(t.Context(), rule, fmt.Sprint("invented-", i), 1)
+	}
+	p := newTab(t)
+	p.do(chromedp.Navigate(serveAdmin(t, node, admin.Options{Rules: func() []*bucket.Rule { return []*bucket.Rule{rule} }})))
+	p.lookUp("acme")
+	p.shows("#summary", "The memory is full, so the customer shares a bucket with others under api.")
+	p.wantOnFirstScreen("#facts")
+	p.pictures("admin-full-memory")
+}

@@ -13,14 +13,19 @@ import (
 	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
-// The names of form fields. A click may reach a replica of an earlier release, which refuses unknown
-// fields, unless they have FieldPrefix.
+// The names of form fields. A click may reach a replica of another release, and parseForm refuses the names
+// that a replica doesn't know, unless they begin with FieldPrefix. So a new field must have that prefix.
 const (
 	FieldPrefix   = "field:"             // prefix for the inputs of key functions
 	PlanField     = FieldPrefix + "plan" // the customer's plan, under all rules that have it
 	customerField = "customer"           // the input of Find, after FieldPrefix
 	ExactField    = "exact"              // the final key, which bypasses the key functions
 	OwnField      = "own"                // the customer's own limits, as the operator has entered them
+
+	// PreviousField has the encoded lookup with which the lookup form was filled; see KeepChoices.
+	PreviousField = FieldPrefix + "previous lookup"
+	// checkedPrefix begins the names that CheckedField returns.
+	checkedPrefix = FieldPrefix + "checked limit "
 
 	// Each of these is followed by the LimitText of the limit to edit.
 	CountPrefix = "count:"
@@ -36,7 +41,15 @@ func formSelects(form url.Values, rule *bucket.Rule) bool {
 
 // isKeyField reports whether the field with this name selects a key.
 func isKeyField(name string) bool {
-	return name == "key" || name == ExactField || strings.HasPrefix(name, FieldPrefix) && name != PlanField
+	return name == "key" || name == ExactField || isCustomerField(name)
+}
+
+// isCustomerField reports whether a field is an input of a key function or of Options.Find.
+func isCustomerField(name string) bool {
+	if name == PlanField || name == PreviousField || strings.HasPrefix(name, checkedPrefix) {
+		return false
+	}
+	return strings.HasPrefix(name, FieldPrefix)
 }
 
 // HasKeyField reports whether a form has a field that selects a key, even an empty one.
@@ -87,11 +100,40 @@ func CustomerName(form url.Values) string {
 func CustomerFields(form url.Values) url.Values {
 	customer := url.Values{}
 	for name, values := range form {
-		if strings.HasPrefix(name, FieldPrefix) && name != PlanField && values[0] != "" {
+		if isCustomerField(name) && values[0] != "" {
 			customer[name] = values
 		}
 	}
 	return customer
+}
+
+// CheckedField returns the name of the field that remembers the own limits that the operator has entered for
+// a key under a rule, while they check or change other rules. rule includes the plan.
+func CheckedField(rule, key string) string { return checkedPrefix + strconv.Quote(rule) + key }
+
+// CheckedFields returns the fields of a form that CheckedField has named.
+func CheckedFields(form url.Values) url.Values {
+	checked := maps.Clone(form)
+	maps.DeleteFunc(checked, func(name string, _ []string) bool { return !strings.HasPrefix(name, checkedPrefix) })
+	return checked
+}
+
+// KeepChoices copies the plan and the own limits of the previous lookup to a form that looks up the same
+// customer again. If the operator has changed any field, the customer may be another one, who must
+// not inherit them.
+func KeepChoices(form url.Values) {
+	previous, _ := url.ParseQuery(form.Get(PreviousField)) // the page has encoded it
+	form.Del(PreviousField)
+	if form.Has(PlanField) { // the operator has just chosen another plan
+		return
+	}
+	if CustomerFields(previous).Encode() != CustomerFields(form).Encode() {
+		return
+	}
+	maps.Copy(form, CheckedFields(previous))
+	if previous.Has(PlanField) {
+		form.Set(PlanField, previous.Get(PlanField))
+	}
 }
 
 // LimitText returns a limit in the syntax of rules.

@@ -35,6 +35,7 @@ type Target struct {
 	Bucket
 	IsSharedByAll bool // the key doesn't depend on the customer
 	Origin        Origin
+	Input         string        // what the operator has entered to get Key, or "" if the form has the key itself
 	Entered       bucket.Change // the customer's own limits, as far as the operator has entered them
 }
 
@@ -150,6 +151,16 @@ func Enter(targets []Target, form url.Values) error {
 		return fmt.Errorf("limit: write the limit as “%s”, with the customer's numbers; other periods or algorithms need Options.Find in a Go service", bucket.Change{Limits: example.Limits()})
 	}
 	return nil
+}
+
+// EnterChecked gives the targets the own limits that a form remembers from earlier checks. It skips limits
+// that no longer fit, as after an edit of the rule.
+func EnterChecked(targets []Target, form url.Values) {
+	for i, t := range targets {
+		if text := form.Get(CheckedField(t.Rule.FullName(), t.Key)); text != "" {
+			_ = Enter(targets[i:i+1], url.Values{OwnField: {text}})
+		}
+	}
 }
 
 // missingInputError says what a form needs to select a bucket.
