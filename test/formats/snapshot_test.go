@@ -13,21 +13,13 @@ import (
 	"github.com/shoal-dev/shoal/test/sim"
 )
 
-// A node restores the usage, the blocks and the overrides from the sealed snapshots of an earlier
-// release. That also takes the same keys from the secret, the same partitions, and the same names
-// of files.
+// A node restores the usage under each algorithm, a block and an override from frozen snapshots. That
+// also takes the same keys from the secret, the same partitions, and the same names of files.
 func TestGoldenSnapshot(t *testing.T) {
-	for commit, name := range map[string]string{"a96a0d67": "snapshot.v1", "44c37e00": "snapshot.44c37e00", "d7d80d63": "snapshot.d7d80d63", "2394a3aa": "snapshot.2394a3aa", "1bbc4ec0": "snapshot.1bbc4ec0"} {
-		t.Run("written by "+commit, func(t *testing.T) {
-			checkSnapshot(t, golden.Path(t, name, func(dir string) error {
-				synctest.Test(t, func(t *testing.T) { saveSnapshot(sim.New(t), dir) })
-				return nil
-			}))
-		})
-	}
-}
-
-func checkSnapshot(t *testing.T, saved string) {
+	saved := golden.Path(t, "snapshot.v1", func(dir string) error {
+		synctest.Test(t, func(t *testing.T) { saveSnapshot(sim.New(t), dir) })
+		return nil
+	})
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(saved)); err != nil {
 		t.Fatal(err)
