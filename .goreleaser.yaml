@@ -48,4 +48,5 @@ changelog:
 
 release:
   github: {owner: shoal-dev, name: shoal}
+  draft: true # more files are attached by hand, which an immutable release refuses once it is published
   header: "See the [changelog](https://github.com/shoal-dev/shoal/blob/{{ .Tag }}/CHANGELOG.md)."

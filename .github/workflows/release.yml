@@ -1,4 +1,5 @@
-# Publishes the sidecar's binaries and image for a tag of the root module; see docs/internals/releasing.md.
+# For a tag of the root module, publishes the sidecar's image, and drafts a release with its binaries; see
+# docs/internals/releasing.md.
 name: release
 on:
   push:

@@ -1,6 +1,6 @@
 // Command release prepares a version of all modules, and tries each module as a user would:
 //
-//	cd tools && GOWORK=off go run ./release v0.1.0
+//	GOWORK=off go run -C tools ./release v0.1.0
 //
 // On the main branch the modules find each other by replace directives, which "go get" ignores and
 // "go install" rejects. So the command makes one more commit, on no branch, in which the modules
@@ -175,15 +175,14 @@ func (r *release) checkSBOM(name string) error {
 	return nil
 }
 
-// printCommands copies the commit of the release to the user's repository, and says how to publish
-// it.
+// printCommands copies the commit of the release to the user's repository, and says how to tag it.
 func (r *release) printCommands() error {
 	_, fetchErr := output(r.repoDir, nil, "git", "fetch", "--quiet", "--no-tags", r.cloneDir, "HEAD")
 	commit, commitErr := output(r.cloneDir, nil, "git", "rev-parse", "HEAD")
 	if err := errors.Join(fetchErr, commitErr); err != nil {
 		return err
 	}
-	fmt.Print("dist has the checksums, the SBOMs and the clients' packages. To publish:\n\n")
+	fmt.Print("dist has the checksums, the SBOMs and the clients' packages. To tag the release:\n\n")
 	fmt.Printf("\tgit merge --ff-only %s^\n", commit)   // the clients' version
 	fmt.Printf("\tgit tag %s %s^\n", r.version, commit) // the root module is unchanged, so its tag is on the branch
 	var tags []string
