@@ -3,9 +3,9 @@
 from .._fields import Fields
 from .._wire.reply import Reply
 from .leases import Lease, Leases
-from .lines import Lines
 from .runtime import Runtime, Transport
 from .sidecar import Sidecar
+from .wait_queues import WaitQueues
 from .waits import SlotWait, TurnWait
 
 
@@ -13,14 +13,14 @@ class Session:
     def __init__(self, runtime: Runtime, transport: Transport, timeout: float) -> None:
         self.sidecar = Sidecar(runtime, transport, timeout)
         self.leases = Leases(self.sidecar)
-        self._lines = Lines()
+        self._queues = WaitQueues()
 
     async def wait_for_turn(self, charge: Fields, wait: float) -> Reply:
-        return await TurnWait(self.sidecar, self._lines, charge, wait).run()
+        return await TurnWait(self.sidecar, self._queues, charge, wait).run()
 
     async def take_slot(self, subject: Fields, wait: float, ttl: float, fails_open: bool) -> Fields:
         """Take a slot, which the caller must pass at once to leases.begin of some session."""
-        reply = await SlotWait(self.sidecar, self._lines, subject, wait, ttl, fails_open).run()
+        reply = await SlotWait(self.sidecar, self._queues, subject, wait, ttl, fails_open).run()
         return {**subject, "slot": reply["answer"]["slot"]}
 
     async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:

@@ -1,4 +1,4 @@
-"""Lines of the callers that wait for the same key."""
+"""The queues of the callers that wait for the same key."""
 
 import threading
 from collections import OrderedDict
@@ -12,26 +12,26 @@ from .runtime import Event
 FRONT_SIZE = 32
 
 
-class Lines:
+class WaitQueues:
     """Sets each caller's event when that caller reaches the front of its line."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._lines: dict[Hashable, OrderedDict[Event, None]] = {}
+        self._queues: dict[Hashable, OrderedDict[Event, None]] = {}
 
     def join(self, name: Hashable, caller: Event) -> bool:
         """Add a caller, and report whether it is at the front already."""
         with self._lock:
-            line = self._lines.setdefault(name, OrderedDict())
-            line[caller] = None
-            return len(line) <= FRONT_SIZE
+            queue = self._queues.setdefault(name, OrderedDict())
+            queue[caller] = None
+            return len(queue) <= FRONT_SIZE
 
     def leave(self, name: Hashable, caller: Event) -> None:
         """Remove a caller, if it is in the line."""
         with self._lock:
-            line = self._lines.pop(name, OrderedDict())
-            line.pop(caller, None)
-            if line:
-                self._lines[name] = line
-            for last_of_front in islice(line, FRONT_SIZE - 1, FRONT_SIZE):
+            queue = self._queues.pop(name, OrderedDict())
+            queue.pop(caller, None)
+            if queue:
+                self._queues[name] = queue
+            for last_of_front in islice(queue, FRONT_SIZE - 1, FRONT_SIZE):
                 last_of_front.set()

@@ -10,9 +10,9 @@ const WAITERS_AT_SIDECAR = 32; // for each rule and key
  * Only the first few waiters for each rule and key ask the sidecar, and the others wait here, in their
  * order. Thousands would each keep a connection, and their booked turns would die with this process.
  */
-class Lines {
+class WaitQueues {
   /** @type {Map<string, {asking: number, waiting: Set<() => void>}>} */
-  #lines = new Map();
+  #queues = new Map();
 
   /**
    * Calls ask at the front of the subject's line, or throws Denied if the wait ends first.
@@ -23,16 +23,16 @@ class Lines {
    */
   async run({ rule, plan, key, address, authorization }, wait, ask) {
     const name = JSON.stringify([rule, plan, key, address, authorization]);
-    const line = this.#lines.get(name) ?? { asking: 0, waiting: new Set() };
-    this.#lines.set(name, line);
-    if (line.asking < WAITERS_AT_SIDECAR) line.asking++;
-    else await queue(line.waiting, wait, `${rule}`);
+    const queue = this.#queues.get(name) ?? { asking: 0, waiting: new Set() };
+    this.#queues.set(name, queue);
+    if (queue.asking < WAITERS_AT_SIDECAR) queue.asking++;
+    else await awaitPlace(queue.waiting, wait, `${rule}`);
     try {
       return await ask();
     } finally {
-      const [next] = line.waiting;
+      const [next] = queue.waiting;
       if (next) next();
-      else if (--line.asking === 0) this.#lines.delete(name);
+      else if (--queue.asking === 0) this.#queues.delete(name);
     }
   }
 }
@@ -44,7 +44,7 @@ class Lines {
  * @param {string} rule
  * @returns {Promise<void>}
  */
-function queue(waiting, wait, rule) {
+function awaitPlace(waiting, wait, rule) {
   return new Promise((resolve, reject) => {
     const leave = () => {
       waiting.delete(proceed);
@@ -66,4 +66,4 @@ function queue(waiting, wait, rule) {
   });
 }
 
-exports.Lines = Lines;
+exports.WaitQueues = WaitQueues;
