@@ -8,10 +8,10 @@ const { after, cancel } = require("./time.js");
 const actionsBySignal = new WeakMap();
 
 /**
- * Calls action when a signal aborts, which it must not have done yet.
+ * Calls action when signal aborts. The signal must not be aborted already, or action never runs.
  * @param {AbortSignal | undefined} signal
  * @param {() => void} action
- * @returns {() => void} Stops listening.
+ * @returns {() => void} A function that stops listening for the abort.
  */
 function onAbort(signal, action) {
   if (!signal) return () => {};
@@ -33,12 +33,14 @@ function runActions() {
 }
 
 /**
- * Returns the result of ask, but rejects as soon as signal aborts. Hanging up could lose a grant that
- * is on its way, so the call runs on, and a result that its caller never gets goes to undo.
+ * Returns the result of ask, but rejects as soon as signal aborts. The abort doesn't cancel the
+ * call to the sidecar, which may already have granted tokens or a slot: without the reply, nobody
+ * could give those back. So the call runs on, and if it succeeds after the abort, undo gets its
+ * result.
  * @template T
  * @param {AbortSignal | undefined} signal
  * @param {() => Promise<T>} ask
- * @param {(result: T) => unknown} [undo] Must not fail.
+ * @param {(result: T) => unknown} [undo] Gives back what was granted. It must not throw.
  * @returns {Promise<T>}
  */
 function unlessAborted(signal, ask, undo) {

@@ -40,8 +40,10 @@ class AddressCheck {
     if (this.#hasWarned) return;
     const peer = address.replace(/^::ffff:/, "");
     const forwarded = exchange.forwardedFor();
+    // If the counted address is in the header, the application has taken it from there.
     if (!forwarded || forwarded.includes(peer)) return;
-    // Any client can send the header, so one from the internet says nothing about a proxy.
+    // Any client can send X-Forwarded-For. So the header suggests a proxy only if the peer has a
+    // private address, as a proxy in the application's own network would.
     if (!NOT_PUBLIC.check(peer, isIPv6(peer) ? "ipv6" : "ipv4")) return;
     this.#hasWarned = true;
     warn(`the proxy at ${peer} isn't trusted, so all its clients share one bucket`, REMEDY);

@@ -2,8 +2,9 @@ const http = require("node:http");
 const https = require("node:https");
 
 /**
- * A connection isn't reused after so many seconds of quiet. A proxy may have ended it while this
- * process was frozen, as on AWS Lambda, and a call that is lost on it can't be repeated.
+ * A connection that has been idle for this many seconds isn't reused. A proxy may have closed it
+ * unnoticed while this process was frozen, as on AWS Lambda. A call sent on it would then fail, and
+ * couldn't be repeated, because the client can't know whether the sidecar has charged it.
  */
 const IDLE_TIMEOUT = 2;
 
@@ -29,7 +30,8 @@ class Endpoint {
   }
 
   /**
-   * The global agent, like fetch, would follow the application's settings for proxies and pools.
+   * Returns a private agent. Node.js's global agent and fetch would follow the application's
+   * settings, and so might send calls through an outbound proxy, or cap their connections.
    * @param {http.AgentOptions} [options]
    */
   newAgent(options) {

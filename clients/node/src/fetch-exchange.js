@@ -12,14 +12,14 @@ const { CLIENT_HAS_LEFT, REFUSAL, TEXT } = require("./refusal.js");
  */
 class FetchExchange {
   #args;
-  /** @type {Request} Hono has it in its context. */
+  /** @type {Request} The Fetch API's Request, which Hono keeps in context.req.raw. */
   #raw;
-  /** @type {Record<string, string>} Those of the decision. */
+  /** @type {Record<string, string>} The decision's headers, which run adds to the response. */
   #headers = {};
   /** @type {FetchWork | undefined} */
   #work;
 
-  /** @param {api.Untyped[]} args Those of a handler. */
+  /** @param {api.Untyped[]} args The arguments with which the framework has called the handler. */
   constructor(args) {
     this.#args = args;
     const [request] = args;
@@ -27,7 +27,10 @@ class FetchExchange {
     this.locals = request;
   }
 
-  /** @param {Function} demandOf Next.js has the route's parameters in the second argument. */
+  /**
+   * Passes all arguments on, because Next.js has the route's parameters in the second one.
+   * @param {Function} demandOf
+   */
   ask(demandOf) {
     return demandOf(...this.#args);
   }
@@ -52,7 +55,8 @@ class FetchExchange {
 
   /** @param {() => void} release */
   hold(release) {
-    // Hono's handler for a WebSocket returns at the handshake, and the work lasts as its connection does.
+    // Hono's handler for a WebSocket returns right after the handshake, while the work goes on. So
+    // a WebSocket keeps its slot until its socket closes.
     const incoming = this.#args[0].env?.incoming;
     const end = incoming?.upgrade ? () => afterClose(incoming.socket, release) : release;
     this.#work = new FetchWork(this.#raw, end);
@@ -64,9 +68,11 @@ class FetchExchange {
       const response = responseOf(await handle(), "a handler within limit or hold");
       if (response.status < 200) {
         this.#work?.end();
-        return response; // an upgrade can't be copied
+        // The constructor of Response rejects a status below 200, so an upgrade can't be copied.
+        return response;
       }
-      // The result is a copy, because a Response may be immutable, or serve many requests.
+      // Add the headers to a copy, because the handler's Response may have immutable headers, or be
+      // shared by many requests.
       const { status, statusText } = response;
       const headers = new Headers(response.headers);
       if (status === 429) addHeadersToRefusal(headers, this.#headers);
@@ -86,11 +92,15 @@ class FetchExchange {
       : this.#refusal();
     const headers = new Headers(response.headers);
     setDenialHeaders(headers, denied.headers);
-    const status = response.status === 200 ? 429 : response.status; // 200 is only the default
+    // A Response has 200 if onDenied has chosen no status.
+    const status = response.status === 200 ? 429 : response.status;
     return new Response(response.body, { status, headers });
   }
 
-  /** Hono's context adds the headers that earlier middleware has set. */
+  /**
+   * Returns the default 429. In Hono, newResponse includes the headers that earlier middleware has
+   * set.
+   */
   #refusal() {
     const init = { headers: { "content-type": TEXT }, status: 429 };
     return this.#args[0].newResponse?.(REFUSAL, init) ?? new Response(REFUSAL, init);
@@ -111,7 +121,9 @@ function afterClose(socket, action) {
 }
 
 /**
- * @param {api.Untyped} result Servers replace the global Response, so instanceof can't tell.
+ * Returns result if it looks like a Response, and otherwise throws. instanceof would be unreliable,
+ * because some servers replace the global Response class.
+ * @param {api.Untyped} result
  * @param {string} origin
  * @returns {Response}
  */

@@ -2,7 +2,10 @@ const { onAbort } = require("./abort.js");
 const { after, cancel } = require("./time.js");
 const { LONGEST_WORK, QUIET_PERIOD } = require("./work.js");
 
-/** The work of a handler that returns a Response: first its promise, and then its body's producer. */
+/**
+ * Keeps a slot for a handler that returns a Response. The slot lasts while the handler's promise is
+ * pending, and then while the response's body is being produced.
+ */
 class FetchWork {
   #request;
   /** @type {(() => void) | undefined} */
@@ -10,9 +13,12 @@ class FetchWork {
   #stopListening;
   /** @type {ReadableStreamDefaultReader | undefined} */
   #reader;
-  /** The body is no longer wanted. */
+  /** Whether the body is no longer wanted, as after a hang-up. */
   #isStopping = false;
-  /** @type {NodeJS.Timeout | undefined} Ends a wait for something that may never happen. */
+  /**
+   * @type {NodeJS.Timeout | undefined} Frees the slot or cancels the body if the next expected
+   *   event never comes, such as the server's next read.
+   */
   #timer;
 
   /**
@@ -26,7 +32,8 @@ class FetchWork {
   }
 
   /**
-   * Returns a body to send in place of the handler's. The work ends with it.
+   * Returns a stream that relays the handler's body, or null if no body is to be sent. The slot is
+   * freed when the handler's body has been read to its end, has failed, or has been cancelled.
    * @param {ReadableStream | null} body
    */
   follow(body) {
@@ -48,7 +55,7 @@ class FetchWork {
     );
   }
 
-  /** Frees the slot. It may be called again. */
+  /** Frees the slot. Further calls do nothing. */
   end() {
     cancel(this.#timer);
     this.#stopListening();
@@ -64,25 +71,32 @@ class FetchWork {
     if (!this.#isStopping) cancel(this.#timer);
     const { done, value } = await reader.read();
     if (this.#isStopping) {
-      // A client that is still there must not take a part of the body for the whole.
+      // If the client is still connected, fail the stream. Closing it normally would make the
+      // truncated body look complete.
       if (!this.#request.signal.aborted) throw new Error("the client has stopped reading");
       copy.close();
     } else if (done) {
       this.end();
       copy.close();
     } else {
-      // Servers miss the hang-up of a pipelined request, and just never read on.
+      // If the client of a pipelined request hangs up, servers don't abort its signal, and just
+      // stop reading the body. Without this timer, the slot would stay taken forever.
       this.#after(LONGEST_WORK, () => this.#stop());
       copy.enqueue(value);
     }
   }
 
-  /** Cancels the body, if the handler has returned one. That waits for a generator's current step. */
+  /**
+   * Cancels the body, if the handler has returned one yet, and frees the slot when the cancellation
+   * has finished. For a generator, that is after its current step. LONGEST_WORK bounds the wait.
+   */
   #stop() {
     if (!this.#isStopping) this.#after(LONGEST_WORK, () => this.end());
     this.#isStopping = true;
     const reader = this.#reader;
-    this.#reader = undefined; // a second cancel wouldn't wait
+    // Cancel only once: a second cancel would resolve at once, and free the slot while the
+    // generator still runs.
+    this.#reader = undefined;
     const end = () => this.end();
     reader?.cancel().then(end, end);
   }

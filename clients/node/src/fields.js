@@ -1,6 +1,6 @@
 const { inspect } = require("node:util");
 
-/** @typedef {Record<string, unknown>} Fields Those of a call's JSON body. */
+/** @typedef {Record<string, unknown>} Fields The fields of a call's JSON body. */
 
 /**
  * Returns a copy of a caller's fields, in the form that the JSON API takes. The sidecar checks them,
@@ -22,13 +22,15 @@ function fieldsOf(given) {
 
 /** @param {unknown} cost */
 function costOf(cost) {
-  if (cost === undefined) return null; // JSON would drop it, and a failed lookup would cost 1
+  // JSON would omit an undefined cost, so a failed lookup such as costs[route] would be charged the
+  // default of 1. The sidecar rejects null instead.
+  if (cost === undefined) return null;
   if (typeof cost === "bigint") return Number(cost);
   return typeof cost === "number" && cost > 0 ? Math.ceil(cost) : cost;
 }
 
 /**
- * Returns `{ ...fields, ...more }`, which takes Node.js 20 several times as long.
+ * Returns the same as `{ ...fields, ...more }`. On Node.js 20, that syntax is several times slower.
  * @param {Fields} fields
  * @param {Fields} more
  */

@@ -1,5 +1,7 @@
-// The headers of a request with several checks. RateLimit and RateLimit-Policy are lists, but the
-// X-RateLimit-* headers describe one limit: that which has denied, or else the tightest.
+// Combines the rate limit headers when a request passes several limits; each call to the sidecar is
+// a "check". RateLimit and RateLimit-Policy are lists, to which each check adds its items. The
+// X-RateLimit-* headers can describe only one limit: the limit that has denied the request, or else
+// the one with the fewest tokens left.
 
 const { isTighter, mergeLists } = require("./ratelimit-lists.js");
 
@@ -11,7 +13,10 @@ const { isTighter, mergeLists } = require("./ratelimit-lists.js");
  * @property {(name: string) => unknown} delete
  */
 
-/** @typedef {Record<string, string>} CheckHeaders Those of a decision or a denial, in lower case. */
+/**
+ * @typedef {Record<string, string>} CheckHeaders The headers of a decision or a denial, with names
+ *   in lower case.
+ */
 
 const LIMITS = "ratelimit";
 const POLICIES = "ratelimit-policy";
@@ -35,7 +40,8 @@ function addHeaders(response, check) {
 }
 
 /**
- * Removes any lists from the response, and returns them merged with those of a check.
+ * Removes RateLimit and RateLimit-Policy from the response, and returns them merged with the
+ * check's. It returns no headers if the response has neither.
  * @param {ResponseHeaders} response
  * @param {CheckHeaders} check
  * @returns {CheckHeaders}
@@ -53,7 +59,9 @@ function takeLists(response, check) {
 }
 
 /**
- * Adds them to the refusal of an inner limit, which needs no other numbers.
+ * Adds the headers of an allowing check to a 429 that the handler has returned, as after an inner
+ * limit's denial. It adds only missing headers, and never X-RateLimit-*, so that the response still
+ * describes the limit that has denied.
  * @param {ResponseHeaders} response
  * @param {CheckHeaders} check
  */

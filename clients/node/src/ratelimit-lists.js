@@ -1,13 +1,20 @@
-// RateLimit and RateLimit-Policy are lists, whose items a client pairs by name. Two rules may each have
-// a limit called "quota", so only the tighter one keeps its items. Another layer's items may follow
-// version 12 of draft-ietf-httpapi-ratelimit-headers: a and w stand for r and t, and a name may be a token.
+// Merges the headers RateLimit and RateLimit-Policy of several checks. Both are lists, and a client
+// pairs their items by name, as in "quota";r=5;t=60 and "quota";q=100;w=3600. So a name may appear
+// only once: if two rules each have a limit called "quota", only the tighter limit keeps its items.
+//
+// Other middleware may have added items in the format of version 12 of
+// draft-ietf-httpapi-ratelimit-headers. There, RateLimit has a and w in place of r (tokens
+// remaining) and t (seconds until the reset), and a name may be unquoted.
 
 const ITEM = /(?:"(?:[^"\\]|\\.)*"|[^,])+/g;
 const NAME = /^"((?:[^"\\]|\\.)*)"|^[^;\s]*/;
 const REMAINING = /;\s*[ra]=(\d+)/;
 const RESET = /;\s*[tw]=(\d+)/;
 
-/** @typedef {{limits: unknown, policies: unknown}} Lists Each is a header's line or lines, if any. */
+/**
+ * @typedef {{limits: unknown, policies: unknown}} Lists The values of RateLimit and
+ *   RateLimit-Policy. Each is a string, an array of strings, or missing.
+ */
 
 /**
  * @param {Lists} earlier
@@ -29,7 +36,8 @@ function mergeLists(earlier, later) {
 }
 
 /**
- * Returns the items by name. What has no name, as in drafts before version 8, stands for itself.
+ * Returns a header's items by name. An item without a name, such as 100;w=60 in drafts before
+ * version 8, has its whole text as its name.
  * @param {unknown} lines
  */
 function itemsOf(lines) {
@@ -55,7 +63,7 @@ function roomOf(item) {
 }
 
 /**
- * Of two limits with equal tokens, the one that resets later is tighter.
+ * Reports whether room has fewer tokens left than other, or equally many and a later reset.
  * @type {(room: Room, other: Room) => boolean}
  */
 function isTighter(room, other) {

@@ -1,6 +1,6 @@
-// What a request gets whose handler doesn't run.
+// The responses to requests whose handler doesn't run.
 
 exports.REFUSAL = "Too many requests\n";
 exports.TEXT = "text/plain; charset=utf-8";
-/** Only for access logs, in which nginx has made it known. */
+/** The status that nginx logs if a client has hung up. Only the access log ever sees it. */
 exports.CLIENT_HAS_LEFT = 499;

@@ -9,15 +9,17 @@ function hasEnded(response) {
 }
 
 /**
- * Calls action once, when a response has been sent or its client hangs up. Neither must have happened.
+ * Calls action once, when a response has been sent or its client hangs up. Check hasEnded first: if
+ * either has happened already, action may never run.
  * @param {ServerResponse} response
  * @param {() => void} action
  */
 function onEnd(response, action) {
   response.once("close", action);
   if (response.socket) return;
-  // The response is pipelined behind another. If its client hangs up before its turn, Node.js never
-  // closes it, and whatever writes to it would wait for good.
+  // A response without a socket is queued behind an earlier response on its connection (HTTP
+  // pipelining). If the client hangs up meanwhile, Node.js never emits close on the queued
+  // response, and whatever writes to it would wait forever. So close it when the connection closes.
   const socket = socketOf(response);
   const close = () => {
     const isStillOpen = response.listeners("close").includes(action);
@@ -28,7 +30,8 @@ function onEnd(response, action) {
 }
 
 /**
- * A request loses its socket if a reader abandons its body, as `break` in `for await` does.
+ * Returns the connection's socket. request.socket is null once a reader has abandoned the request's
+ * body, as `break` in `for await` does; the response then still has the socket.
  * @param {ServerResponse} response
  * @returns {ServerResponse["socket"]}
  */

@@ -1,10 +1,13 @@
 const { after, cancel } = require("./time.js");
 
-const UPGRADE_TIMEOUT = 30; // outlasts the calls that wait for it
+// In seconds; longer than a call's default timeout, so a slow upgrade isn't given up while calls
+// wait for it.
+const UPGRADE_TIMEOUT = 30;
 
 /**
- * Opens a connection for a stream. It resolves to undefined after any failure, because plain HTTP
- * then either works or tells each caller what is wrong. The connection keeps no process alive.
+ * Opens a connection, and upgrades it to a stream. After any failure it resolves to undefined,
+ * without the error: the calls then fall back to plain HTTP, which either works, or gives each
+ * caller its own error. The socket doesn't keep the process from exiting.
  * @param {import("./endpoint.js").Endpoint} endpoint
  * @returns {Promise<import("node:net").Socket | undefined>}
  */

@@ -7,15 +7,18 @@ const { after, cancel } = require("./time.js");
 const WAITERS_AT_SIDECAR = 32; // for each rule and key
 
 /**
- * Only the first few waiters for each rule and key ask the sidecar, and the others wait here, in their
- * order. Thousands would each keep a connection, and their booked turns would die with this process.
+ * Queues the callers that wait for the same rule and key. Only the first 32 ask the sidecar, and
+ * the others wait here in order of arrival. If thousands asked at once, each would keep a
+ * connection over plain HTTP, and if this process died, all the turns that they had booked would go
+ * unused.
  */
 class WaitQueues {
   /** @type {Map<string, {asking: number, waiting: Set<() => void>}>} */
   #queues = new Map();
 
   /**
-   * Calls ask at the front of the subject's line, or throws Denied if the wait ends first.
+   * Calls ask once the caller is among the first 32 of its queue. It throws Denied if the wait's
+   * time runs out before that.
    * @template T
    * @param {import("./fields.js").Fields} subject
    * @param {Wait} wait
@@ -38,7 +41,7 @@ class WaitQueues {
 }
 
 /**
- * Resolves when an earlier waiter hands over its place at the sidecar.
+ * Resolves when an earlier waiter has finished, so that this one may ask the sidecar.
  * @param {Set<() => void>} waiting
  * @param {Wait} wait
  * @param {string} rule

@@ -3,11 +3,13 @@ const { sleep } = require("./abort.js");
 const { Denied, isOutage, ShoalError, Unreachable, warn } = require("./errors.js");
 const { clamp, now, withJitter } = require("./time.js");
 
-const SHORTEST_CALL = 0.1; // leaves the sidecar time to ask the key's owner
-const LONGEST_CALL = 20; // proxies commonly give up after 30 s
+const SHORTEST_CALL = 0.1; // the least wait in a call, so the sidecar can ask the key's owner
+const LONGEST_CALL = 20; // the most, because proxies commonly give up after 30 s
 const HOUR = 3600; // the most that the API takes for book_within and waited
 const RETRY_DELAY = 0.2; // after a failure
-const LONGEST_PAUSE = 5; // after a denial, because an operator may raise the limit meanwhile
+// After a denial, ask again this soon even if retry_after is longer, because an operator may raise
+// the limit meanwhile.
+const LONGEST_PAUSE = 5;
 
 /** One caller's wait for a turn or a slot, which can take many calls. */
 class Wait {
@@ -18,7 +20,8 @@ class Wait {
   /**
    * @param {number} seconds
    * @param {AbortSignal | undefined} signal
-   * @param {boolean} failsOpen The caller goes on without a sidecar, so it doesn't wait for one.
+   * @param {boolean} failsOpen Whether to throw Unreachable at once, instead of waiting for the
+   *   sidecar to come back, because the caller then goes on without a limit.
    */
   constructor(seconds, signal, failsOpen = false) {
     if (typeof seconds !== "number" || !(seconds >= 0)) {
@@ -59,7 +62,8 @@ class Wait {
       return this.#pause(Math.min(error.retryAfter, LONGEST_PAUSE));
     }
     if (this.#failsOpen && error instanceof Unreachable) throw error;
-    const mayPass = isOutage(error) || rejects(error, "receipt"); // another booking gets a new one
+    // If the sidecar doesn't know a ticket, the next booking gets a new ticket.
+    const mayPass = isOutage(error) || rejects(error, "receipt");
     if (!mayPass || this.left() <= 0) throw error;
     if (!this.#hasWarned) warn("waiting for the sidecar", error);
     this.#hasWarned = true;

@@ -1,5 +1,6 @@
-// The API for NestJS 11 and 12. A refusal is both a Denied and an HttpException, and the response of a
-// route has its headers already. A decorator that no request would meet stops the application's start.
+// The API for NestJS 11 and 12. A limit refuses a request by throwing an error that is both a
+// Denied and an HttpException. On a route, the response already has the denial's headers by then. A
+// decorator that could never take effect, such as one on a service's method, makes the start fail.
 
 import type {
   ConfigurableModuleAsyncOptions,
@@ -8,7 +9,10 @@ import type {
 } from "@nestjs/common";
 import type { Charge, ShoalOptions, SlotOptions, Untyped } from "./index.js";
 
-/** Says what a request needs. null exempts it. In GraphQL, the request is the context's req. */
+/**
+ * A function that returns the charge or the slot for a request, or null to exempt the request. In
+ * GraphQL, request is the field req of the GraphQL context.
+ */
 export type OfRequest<Request, T> = (
   request: Request,
   context: ExecutionContext,
@@ -16,8 +20,9 @@ export type OfRequest<Request, T> = (
 
 export interface LimitOptions {
   /**
-   * Serves requests while the sidecar is Unreachable. A decorator's default is the module's option.
-   * Limits that are charged together fail open only if all of them do.
+   * Whether to serve requests without a limit while the sidecar is Unreachable. A decorator
+   * inherits the module's option, whose default is false. Limits that are charged together fail
+   * open only if all of them do.
    */
   failOpen?: boolean | undefined;
 }
@@ -37,13 +42,16 @@ export interface ShoalModuleOptions extends ShoalOptions, LimitOptions {
 // biome-ignore lint/complexity/noStaticOnlyClass: a module of NestJS is a class
 export class ShoalModule {
   static forRoot(options?: ShoalModuleOptions): DynamicModule;
-  /** It can inject only singletons. A useClass or useExisting returns the options from create. */
+  /**
+   * Like forRoot, with options from other providers, which must not have request scope. With
+   * useClass or useExisting, the provider's method create returns the options.
+   */
   static forRootAsync(options: ConfigurableModuleAsyncOptions<ShoalModuleOptions>): DynamicModule;
 }
 
 /**
- * Charges a request before all guards, so also one that authentication refuses. The module's limit,
- * the class's and the method's are charged together, or none of them.
+ * Charges a request before all guards run, so it also counts requests that fail to authenticate.
+ * The module's limit and each Limit of the class and the method are charged together or not at all.
  */
 export function Limit<Request = Untyped>(
   chargeOf: OfRequest<Request, Charge | readonly Charge[]>,
@@ -51,8 +59,9 @@ export function Limit<Request = Untyped>(
 ): ClassDecorator & MethodDecorator;
 
 /**
- * Charges a request after all guards, when it has its user and its slots. The module's userLimit,
- * the class's and the method's are charged together, or none of them.
+ * Charges a request after all guards have passed it and Hold has taken its slots, so request.user
+ * is set. The module's userLimit and each UserLimit of the class and the method are charged
+ * together or not at all.
  */
 export function UserLimit<Request = Untyped>(
   chargeOf: OfRequest<Request, Charge | readonly Charge[]>,
@@ -61,19 +70,23 @@ export function UserLimit<Request = Untyped>(
 
 /**
  * Takes a slot after all guards, and keeps it until the route's interceptors, pipes, method and
- * response have ended. It outlasts the response by two minutes at most. It doesn't see work that goes
- * on after an unsubscription, as behind an RxJS timeout. It serves only routes.
+ * response have ended. Work that runs on after the response keeps the slot for two more minutes at
+ * most. Work that goes on after an unsubscription, as behind an RxJS timeout, runs without the
+ * slot. Hold works only on routes, not in GraphQL.
  */
 export function Hold<Request = Untyped>(
   slotOf: OfRequest<Request, Omit<SlotOptions, "signal">>,
   options?: LimitOptions,
 ): ClassDecorator & MethodDecorator;
 
-/** Drops the limits and slots of the module and of the classes around it. Those beside it stay. */
+/**
+ * Exempts a method or a class from the limits and slots that it would inherit from the module, its
+ * class and base classes. Limits on the same method or class still apply.
+ */
 export function SkipLimit(): ClassDecorator & MethodDecorator;
 
 /**
- * Gives a parameter the request's Decision under a rule, or undefined if that wasn't charged. As any
- * custom parameter, it passes the pipes of its method.
+ * Gives a parameter the request's Decision for a rule, or undefined if that rule wasn't charged.
+ * Like any custom parameter, it goes through the method's pipes.
  */
 export function Charged(rule: string): ParameterDecorator;

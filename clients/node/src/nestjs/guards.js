@@ -10,27 +10,39 @@ const { exchangeOf, RouteExchange } = require("./exchange.js");
 /** @typedef {{beforeGuards: RouteLimit[], afterGuards: RouteLimit[]}} Steps */
 
 /**
- * A handler's limits, and the steps that enforce them for each kind of request.
+ * A handler's limits, and the steps that enforce them for each kind of request. Some steps run
+ * before the application's guards, and some after them.
  * @typedef {object} Plan
  * @property {Declaration[]} limits
- * @property {Steps} route
- * @property {Steps} operation It takes no slots.
- * @property {Steps} overWebSocket It lacks the module's limits, which expect the request of HTTP.
+ * @property {Steps} route For an HTTP route.
+ * @property {Steps} operation For a GraphQL operation over HTTP. It takes no slots.
+ * @property {Steps} overWebSocket For a GraphQL operation over a WebSocket. It also skips the
+ *   module's limits, whose functions expect an HTTP request.
  */
 
-/** On a handler, the method for which it stands. A tracer's wrapper of the handler copies it. */
+/**
+ * The metadata key under which a handler names the prototype's method that it stands for. NestJS
+ * may call a bound copy or a tracer's wrapper instead of the method itself; such a wrapper copies
+ * the metadata, so the method's plan is still found.
+ */
 const METHOD = Symbol("method");
 /** The field of a request's locals in which FirstGuard leaves the steps for lastGuard. */
 const AFTER_GUARDS = Symbol("after guards");
-/** It also marks the FirstGuard of another copy of this package. */
+/** Marks a FirstGuard. Unlike instanceof, it also finds one from another copy of this package. */
 const IS_FIRST_GUARD = Symbol.for("shoal-ratelimit.FirstGuard");
 
-/** The first of an application's global guards. */
+/**
+ * The first of an application's global guards. It charges the module's limit and each Limit, and
+ * leaves the steps for Hold and UserLimit to lastGuard.
+ */
 class FirstGuard {
   [IS_FIRST_GUARD] = true;
   #shoal;
   #failOpen;
-  /** @type {Map<object, Map<Function, Plan>>} By prototype and method, which subclasses share. */
+  /**
+   * @type {Map<object, Map<Function, Plan>>} The plans by prototype, and then by method. The method
+   *   alone isn't enough, because subclasses with different limits share an inherited one.
+   */
   #plans = new Map();
   #planOfModule;
   /** @type {Set<import("../slots.js").Lease>} */
@@ -39,7 +51,7 @@ class FirstGuard {
   /**
    * @param {Shoal} shoal
    * @param {Declaration[]} ofModule
-   * @param {boolean} failOpen The default of the declarations.
+   * @param {boolean} failOpen The default for declarations that don't set failOpen.
    */
   constructor(shoal, ofModule, failOpen) {
     this.#shoal = shoal;
@@ -55,7 +67,8 @@ class FirstGuard {
    * @param {string} place
    */
   register(prototype, method, limits, place) {
-    // NestJS 11 names a request's class by the constructor, which a mixin may have replaced.
+    // NestJS 11 reports a request's class as instance.constructor, and a mixin may have overwritten
+    // that property with its own class. So register the plan under both prototypes.
     for (const key of [prototype, prototype.constructor.prototype]) {
       const plans = this.#plans.get(key) ?? new Map();
       const plan = plans.get(method) ?? this.#newPlan(limits);
@@ -70,7 +83,8 @@ class FirstGuard {
   }
 
   /**
-   * Reports whether limits hold only if the handler is recognized. The module's limit always holds.
+   * Reports whether enforcing limits requires knowing which handler a request is for. Only the
+   * module's limit doesn't, because this guard charges it even for a handler that it doesn't know.
    * @param {Declaration[]} limits
    */
   needsHandler(limits) {
@@ -96,7 +110,9 @@ class FirstGuard {
     const plans = this.#plans.get(context.getClass().prototype);
     const plan = plans?.get(Reflect.getMetadata(METHOD, context.getHandler()));
     if (plan) return plan;
-    // The start can't see what the constructor of a class with request scope does to its methods.
+    // The handler wasn't registered at startup. A class with request scope is instantiated for each
+    // request, and its constructor may have bound or wrapped the method. If the module's limit is
+    // all that could apply, charge that. Otherwise fail, rather than skip the handler's own limits.
     const candidates = plans ? [...plans.values()] : [this.#planOfModule];
     if (!candidates.some(({ limits }) => this.needsHandler(limits))) return this.#planOfModule;
     throw new TypeError(
@@ -130,7 +146,8 @@ class FirstGuard {
     const slots = all("Hold").map((hold) => this.#limitOf(claimOf, hold.demandOf, [hold]));
     return {
       beforeGuards: this.#together(all("Limit")),
-      afterGuards: [...slots, ...this.#together(all("UserLimit"))], // no slot, no charge
+      // Slots first, so that a request that gets no slot pays nothing.
+      afterGuards: [...slots, ...this.#together(all("UserLimit"))],
     };
   }
 
@@ -169,8 +186,9 @@ function stepsFor(exchange, plan) {
 }
 
 /**
- * The last of a handler's guards. All applications of a process share it, as they share the handler,
- * also those without the module.
+ * The last of a handler's guards. It runs the steps that FirstGuard has left in the request's
+ * locals. It has no state of its own, because it is stored in the handler's metadata, which all
+ * applications in a process share, even those without ShoalModule.
  * @type {CanActivate}
  */
 const lastGuard = {
@@ -190,7 +208,8 @@ async function pass(steps, exchange) {
 }
 
 /**
- * Returns a function of the request that has the charges of several limits.
+ * Returns a function that collects the charges of several limits for a request, or null if all of
+ * them exempt it.
  * @param {Declaration[]} limits
  */
 function joined(limits) {

@@ -1,9 +1,12 @@
 // The entry point for NestJS, and the only one that needs other packages.
 //
-// Limits are guards, because only those can refuse an event stream, and no interceptor has begun by
-// then. The decorators only record a limit (declarations.js). At startup, module.js puts the guards
-// in their places, whatever the order of decorators and modules: one before all others, and one
-// after all others (guards.js). An interceptor tells a slot when its work ends (slot-interceptor.js).
+// Limits run as guards rather than interceptors. A guard can still answer an event stream with 429,
+// and a refusal then comes before any of the application's interceptors has started its work.
+//
+// The decorators only record a limit (declarations.js). At startup, module.js installs two guards
+// that enforce the records, whatever the order of decorators and modules: one runs before all other
+// guards, and one after them (guards.js). An interceptor reports when a route's work has ended, so
+// that its slot can be freed (slot-interceptor.js).
 
 const { createParamDecorator } = require("@nestjs/common");
 const { declarationOf, decoratorOf } = require("./declarations.js");
@@ -25,7 +28,8 @@ const Hold = (slotOf, options) => decoratorOf(declarationOf("Hold", slotOf, opti
 const SkipLimit = () => decoratorOf(declarationOf("SkipLimit", () => null));
 
 /**
- * Hides a parameter's type, or ValidationPipe would rebuild the Decision as if a client had sent it.
+ * Replaces the type that TypeScript has recorded for a parameter with Object. Otherwise
+ * ValidationPipe would treat the Decision as input from the client, and build a new, broken one.
  * @type {ParameterDecorator}
  */
 const hideType = (prototype, name, index) => {

@@ -38,12 +38,18 @@ class ShoalModule extends ConfigurableModuleClass {
     putClsGuardFirst(this.#config.getGlobalGuards());
   }
 
-  /** A microservice has only this hook. It precedes that in which GraphQL makes its resolvers. */
+  /**
+   * Prepares the handlers here too, because NestJS doesn't call configure in a microservice. This
+   * hook runs before GraphQLModule's, which builds the resolvers from the handlers' metadata.
+   */
   onModuleInit() {
     this.#prepare();
   }
 
-  /** The server has closed. After this hook, NestJS may end the process at once. */
+  /**
+   * Frees all slots after the server has closed. NestJS may end the process right after this hook,
+   * and slots that were still held would then stay taken until their ttl ends.
+   */
   async onApplicationShutdown() {
     await this.#guard?.releaseSlots();
   }
@@ -82,8 +88,10 @@ nest.Module({
 })(ShoalModule);
 
 /**
- * Runs before NestJS adds any APP_GUARD or APP_FILTER. So the guard is the first to see a request,
- * and the filter the last to be offered an error.
+ * Adds FirstGuard and DeniedFilter to the application. As a provider's factory, it runs before
+ * NestJS adds any APP_GUARD or APP_FILTER. NestJS runs guards in the order of their addition, and
+ * filters in reverse, so FirstGuard sees a request first, and DeniedFilter is offered an error
+ * last.
  * @param {ShoalModuleOptions | undefined} options
  * @param {Shoal} shoal
  * @param {core.ApplicationConfig} config
@@ -107,7 +115,7 @@ function install(options = {}, shoal, config, httpAdapterHost) {
   return guard;
 }
 
-/** Answers the Denied of a handler's own call as that of a limit. */
+/** Answers 429 if a handler throws a Denied, as from its own call of take, instead of 500. */
 class DeniedFilter extends core.BaseExceptionFilter {
   /**
    * @override
@@ -115,7 +123,7 @@ class DeniedFilter extends core.BaseExceptionFilter {
    * @param {nest.ArgumentsHost} host
    */
   catch(denied, host) {
-    if (host.getType() !== "http") return; // NestJS goes on with its default
+    if (host.getType() !== "http") return; // outside HTTP, NestJS then applies its default handling
     new RouteExchange(host).reportDenial(denied);
     super.catch(new DeniedException(denied), host);
   }
