@@ -6,7 +6,7 @@ from typing import Any
 
 from ._errors import Denied
 
-# The modules that call routes, and the framework's own middleware.
+# The modules in which the frameworks call a route, and turn its uncaught exception into a 500.
 _DISPATCHERS = (
     "starlette.routing",
     "starlette.middleware.errors",
@@ -16,7 +16,11 @@ _DISPATCHERS = (
 
 
 def has_reached_framework(denied: Denied) -> bool:
-    """Report whether the application has let a denial pass. A traceback ends at its catcher."""
+    """Report whether denied has propagated out of the application's code, into the framework.
+
+    A traceback has only the frames between the raise and the except that caught it. So it includes
+    a frame of the framework only if the application hasn't caught the denial itself.
+    """
     frames = traceback.walk_tb(denied.__traceback__)
     return any(frame.f_globals.get("__name__", "").startswith(_DISPATCHERS) for frame, _ in frames)
 
@@ -32,7 +36,7 @@ def check_not_streamed(function: object, result: object) -> None:
 
 
 def _is_streamed_response(response: Any) -> bool:
-    """A response that sends a file doesn't count, because its work is done."""
+    """Report whether a response produces its body later. Sending a finished file doesn't count."""
     modules = {kind.__module__ for kind in type(response).__mro__}
     if "starlette.responses" in modules:
         return hasattr(response, "body_iterator")

@@ -4,7 +4,7 @@ import select
 
 
 class Poller:
-    """Costs less than a selector, which matters because it is asked for each call."""
+    """Polls one socket. It is cheaper than the module selectors, and is used for every call."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -16,8 +16,9 @@ class Poller:
     def has_input(self, within: float = 0) -> bool:
         """Report whether the socket is readable, after waiting for up to within seconds.
 
-        An idle socket is readable if it is being closed. Ask before a call, because repeating a
-        call after a failure could charge it twice.
+        An idle socket becomes readable when its peer closes it. Check that before sending a call:
+        once a call has been sent and has failed, it can't be repeated, because it may have been
+        charged.
         """
         if self._poll:
             return bool(self._poll.poll(within * 1000))

@@ -11,10 +11,10 @@ from ._fields import Fields
 class Quota:
     """What a key has used of its quota in the current period."""
 
-    limit: str  # its name in the rule, or else its text
-    capacity: int
-    used: int  # without a debt, which counts in the next period
-    end: datetime  # of the period, in UTC
+    limit: str  # the limit's name in the rule, such as "quota", or the text of an unnamed limit
+    capacity: int  # the tokens that the key may use in a period
+    used: int  # in this period; tokens settled beyond the capacity count in the next period
+    end: datetime  # when the period ends, in UTC
 
 
 def quota_of(answer: Fields) -> Quota:

@@ -1,8 +1,12 @@
-"""RateLimit and RateLimit-Policy are lists, whose items a client pairs by name.
+"""Merges the headers RateLimit and RateLimit-Policy of several checks.
 
-Two rules may each have a limit called "quota", so only the tighter one keeps its items. Another
-layer's items may follow version 12 of draft-ietf-httpapi-ratelimit-headers: a and w stand for r
-and t, and a name may be a token.
+Both are lists, and a client pairs their items by name, as in "quota";r=5;t=60 and
+"quota";q=100;w=3600. So a name may appear only once: if two rules each have a limit called "quota",
+only the tighter limit keeps its items.
+
+Other middleware may have added items in the format of version 12 of
+draft-ietf-httpapi-ratelimit-headers. There, RateLimit has a and w in place of r (tokens remaining)
+and t (seconds until the reset), and a name may be unquoted.
 """
 
 import math
@@ -42,13 +46,13 @@ def _items(lists: Lists, header: str) -> dict[str, str]:
 
 
 def _name(item: str) -> str:
-    """What has no name, as in drafts before version 8, stands for itself."""
+    """Return an item's name, or its whole text if it has none, as in drafts before version 8."""
     name = _NAME.match(item)
     return name[1] or name[2] if name else item
 
 
 def _room(item: str) -> tuple[float, int]:
-    """Of two limits with equal tokens, the one that resets later has less room."""
+    """Return a sort key by which the tightest limit is least: fewest tokens, then latest reset."""
     parameters = _NAME.sub("", item)
     remaining, reset = _REMAINING.search(parameters), _RESET.search(parameters)
     return int(remaining[1]) if remaining else math.inf, -int(reset[1]) if reset else 0

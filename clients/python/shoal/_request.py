@@ -17,22 +17,27 @@ from ._sessions import Sessions
 
 T = TypeVar("T")
 
-DECISION = "shoal.decision"  # the key in a request's scope or environ
+DECISION = "shoal.decision"  # the key of the middleware's decision in a request's scope or environ
 
-# Threads and tasks get copies of the context, so they change the Request, and not the variable.
+# A route may run in another thread or task, which has only a copy of the context. The middleware
+# wouldn't see a variable that is set there, so limit and hold modify this shared Request instead.
 current: ContextVar["Request | None"] = ContextVar("shoal.request", default=None)
 
 
 class Request(ABC):
-    """Within a with statement, it is the current request."""
+    """The state of one request. A with statement on it makes it the current request."""
 
     def __init__(self, service: Service) -> None:
         self.service = service
         self.has_response = False
         self.has_ended = False
-        self.unawaited = 0  # the calls of AsyncShoal.limit and hold that haven't begun
-        self.withheld: Denied | None = None  # its refusal replaces the application's 500
-        self.leases: list[tuple[Leases, Lease]] = []  # whoever pops one must end it
+        self.unawaited = 0  # the calls of AsyncShoal.limit and hold that nobody has awaited yet
+        # A denial that the framework has turned into a 500. The middleware withholds that response,
+        # and sends the denial's 429 instead.
+        self.withheld: Denied | None = None
+        # The request's slots. Several threads may call end at once, so each lease is released by
+        # the thread that pops it.
+        self.leases: list[tuple[Leases, Lease]] = []
         self._headers = Headers()
         self._denials: list[Denied] = []
 
@@ -41,7 +46,8 @@ class Request(ABC):
         self._outer_listener = on_denial.set(self.note_denial)
 
     def __exit__(self, *exception: object) -> None:
-        with suppress(ValueError):  # the garbage collector is closing a coroutine
+        # ContextVar.reset fails in another context, as when garbage collection closes a coroutine.
+        with suppress(ValueError):
             on_denial.reset(self._outer_listener)
             current.reset(self._outer_request)
 
@@ -58,13 +64,13 @@ class Request(ABC):
         return False
 
     def unless_gone(self, wait: Awaitable[T]) -> Awaitable[T]:
-        """Await wait, but raise Denied if the client hangs up. Only ASGI tells of that."""
+        """Await wait, but raise Denied if the client hangs up. WSGI can't detect a hang-up."""
         return wait
 
     # The response
 
     def add_headers(self, headers: Mapping[str, str]) -> None:
-        if not self.has_response:  # a WebSocket may charge each of its messages
+        if not self.has_response:  # later headers can't be sent, as on an open WebSocket
             self._headers.add(headers)
 
     def begin_response(self, own: list[tuple[str, str]]) -> list[tuple[str, str]]:
@@ -72,7 +78,8 @@ class Request(ABC):
         if self.unawaited:
             raise RuntimeError("AsyncShoal.limit or hold was called without await; add it")
         self.has_response = True
-        self._denials.clear()  # their tracebacks refer to this request
+        # The denials' tracebacks refer to this request, a cycle that would keep it in memory.
+        self._denials.clear()
         return self._headers.beside(own)
 
     def note_denial(self, denied: Denied) -> None:
@@ -81,7 +88,7 @@ class Request(ABC):
             self._denials.append(denied)
 
     def withhold_error(self) -> bool:
-        """Report whether a framework has made its 500 of a denial, and set withheld to that."""
+        """Report whether an uncaught denial has caused the 500. If so, store it in withheld."""
         denials, self._denials = self._denials, []
         self.withheld = next(filter(has_reached_framework, denials), None)
         return self.withheld is not None
@@ -92,13 +99,14 @@ class Request(ABC):
     def keep(self, sessions: Sessions, slot: Fields, ttl: float) -> None:
         """Renew a slot until the request ends, and then release it. Any thread may call this.
 
-        The caller's own session can't do that: the event loop of an async view under WSGI ends
-        before the response, and a blocking release would stall the event loop of an ASGI server.
+        The lease goes to the session that suits the server, which may not be the caller's. Under
+        WSGI, the event loop of an async view ends before the response does, so it couldn't renew
+        the slot. Under ASGI, a blocking release would stall the server's event loop.
         """
 
     def _begin_lease(self, leases: Leases, slot: Fields, ttl: float) -> None:
         self.leases.append((leases, leases.begin(slot, ttl)))
-        if self.has_ended:  # while another task or thread waited for this slot
+        if self.has_ended:  # the request has ended while a task or thread waited for this slot
             self.end()
 
     def end(self) -> list[Awaitable[object]]:

@@ -9,7 +9,10 @@ _OUTAGE_WARNING_INTERVAL = 60
 
 
 class Service:
-    """Whether requests fail open, and what was logged. Racing threads can only repeat a line."""
+    """Knows whether requests fail open, and which warnings were logged.
+
+    It needs no lock, because the worst that racing threads can do is to log a warning twice.
+    """
 
     def __init__(self, fails_open: bool) -> None:
         self.fails_open = fails_open
@@ -27,9 +30,9 @@ class Service:
         """Warn once if a request that has passed a proxy is counted by that proxy's address."""
         if self._has_warned_of_proxy:
             return
-        if address and str(address) in forwarded_for:  # the proxy is trusted
+        if address and str(address) in forwarded_for:  # the address was taken from the header
             return
-        if _is_public(address):  # any client on the internet can forge the header
+        if _is_public(address):  # probably no proxy, but a client that has sent the header itself
             return
         self._has_warned_of_proxy = True
         log.warning(

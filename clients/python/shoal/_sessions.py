@@ -16,7 +16,11 @@ from ._wire.endpoint import Endpoint
 
 
 class Sessions:
-    """Either client has both kinds, because the server's kind keeps the slots of a request."""
+    """Creates sessions on demand.
+
+    Shoal and AsyncShoal each need both kinds, because the server decides which kind renews a
+    request's slots: the process's session under WSGI, and the event loop's under ASGI.
+    """
 
     def __init__(self, endpoint: Endpoint, timeout: float) -> None:
         self.endpoint = endpoint
@@ -26,8 +30,9 @@ class Sessions:
         self._by_loop: WeakValueDictionary[int, Session] = WeakValueDictionary()
 
     def of_process(self) -> Session:
-        """Return the session that blocks."""
-        process = os.getpid()  # a forked child must not read its parent's replies
+        """Return this process's session, whose calls block the thread."""
+        # A forked child needs its own sockets, or it would read its parent's replies.
+        process = os.getpid()
         return self._by_process.get(process) or self._add_process(process)
 
     def of_loop(self) -> Session:
@@ -36,7 +41,9 @@ class Sessions:
         return self._by_loop.get(id(loop)) or self._add_loop(loop)
 
     def _add_process(self, process: int) -> Session:
-        for ancestor in self._by_process.copy().keys() - {process}:  # its ID may be used again
+        # Drop the sessions that a fork has inherited. A later child could get an ancestor's process
+        # ID, and would then use that ancestor's sockets.
+        for ancestor in self._by_process.copy().keys() - {process}:
             self._by_process.pop(ancestor, None)
         session = self._create(Threads(), ThreadPool(self.endpoint))
         return self._by_process.setdefault(process, session)  # another thread may have been faster
@@ -45,7 +52,8 @@ class Sessions:
         runtime, pool = Loop(loop), LoopPool(loop, self.endpoint)
         runtime.at_shutdown(pool.close)
         self._by_loop[id(loop)] = session = self._create(runtime, pool)
-        # A timer that never fires makes the loop the owner, until it is closed or collected.
+        # _by_loop holds the session only weakly. This timer never fires, but its argument keeps the
+        # session alive until the loop is closed or collected.
         loop.call_later(threading.TIMEOUT_MAX, id, session, context=contextvars.Context())
         return session
 

@@ -1,4 +1,8 @@
-"""A call that goes on when its caller is cancelled, because it may still grant something."""
+"""A call to the sidecar, on an event loop.
+
+Cancelling the caller doesn't cancel the call, because the sidecar may still grant tokens or a slot.
+The reply can then be awaited again, to give them back.
+"""
 
 import asyncio
 

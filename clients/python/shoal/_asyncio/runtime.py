@@ -6,7 +6,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 
 from .._core.runtime import Steps
 
-_SHUTDOWN_TIMEOUT = 1  # for giving back what cancelled tasks had, when their event loop ends
+# How long an ending event loop waits for the refunds and releases of its cancelled tasks.
+_SHUTDOWN_TIMEOUT = 1
 _SHUTDOWN_POLL_INTERVAL = 0.005
 
 
@@ -31,7 +32,11 @@ class Loop:
         self.finish(steps)
 
     def finish(self, steps: Steps[object]) -> Awaitable[object]:
-        """Run steps without a task, because asyncio.run cancels all tasks when it ends."""
+        """Run steps to their end, and return a future that is resolved then.
+
+        They are driven by callbacks rather than by a task. asyncio.run cancels all tasks when it
+        ends, which would interrupt a refund or the release of a slot.
+        """
         finished = self._loop.create_future()
         if self._loop.is_closed():  # the garbage collector is closing a task that was left behind
             steps.close()
@@ -42,9 +47,11 @@ class Loop:
         return finished
 
     def at_shutdown(self, callback: Callable[[], None]) -> None:
-        """When asyncio.run ends, let the steps of finish end, and then call callback.
+        """When asyncio.run ends, wait briefly for unfinished steps, and then call callback.
 
-        A loop has no hook for that, but it closes its asynchronous generators.
+        An event loop has no hook for its shutdown. But asyncio.run closes all suspended
+        asynchronous generators at its end, so the finally block of such a generator serves as the
+        hook.
         """
 
         async def hook() -> AsyncGenerator[None, None]:
@@ -72,7 +79,7 @@ class Loop:
 
 
 class _Event:
-    """Unlike asyncio.Event with asyncio.timeout, it needs no task."""
+    """An event with a timeout. asyncio.timeout needs a task, and Loop.finish runs without one."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -97,5 +104,5 @@ class _Event:
 
 
 def wake(waiter: asyncio.Future[None]) -> None:
-    if not waiter.done():  # or its task was cancelled
+    if not waiter.done():  # cancelling a task also cancels the future that it awaits
         waiter.set_result(None)

@@ -9,7 +9,11 @@ from .._core.runtime import Steps, run
 
 
 class Inherited(RuntimeError):
-    """Ends the parent's work in a forked child. Under gevent, threads survive a fork."""
+    """Stops background work that a forked child has inherited from its parent.
+
+    Under gevent, threads are greenlets, which survive a fork. The child would otherwise keep
+    renewing its parent's slots, over its parent's sockets.
+    """
 
 
 class Threads:
@@ -44,7 +48,7 @@ class _Finished:
 
 
 class _Event:
-    """Costs a tenth of a threading.Event, of which each slot would need three."""
+    """An event for one waiter. It costs a tenth of a threading.Event, and a slot needs three."""
 
     def __init__(self) -> None:
         self._is_set = False

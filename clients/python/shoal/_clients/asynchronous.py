@@ -25,19 +25,29 @@ class AsyncDecision(BaseDecision):
     """An allowed request."""
 
     async def settle(self, cost: float | Sequence[float]) -> None:
-        """Like Decision.settle. It takes effect even if the task is cancelled meanwhile."""
+        """Replace the charge with the true cost, rounded up. A cost of 0 refunds it.
+
+        After take_all, give one cost that applies to each charge, or a list with a cost for each.
+        It takes effect even if the task is cancelled meanwhile. A failure of the sidecar is only
+        logged, and the earlier cost may then stay charged.
+        """
         await self._settle(cost)
 
 
 class AsyncShoal(Client):
     """Shoal for asyncio. Tasks, event loops and forked processes may share it.
 
-    A task may be cancelled at any point. What its unfinished call is granted is then given back.
-    A method raises Denied if a limit denies the request, and ShoalError for other failures.
+    A task may be cancelled at any point. Any tokens, turn or slot that the sidecar grants to its
+    unfinished call are then given back. A method raises Denied if a limit denies the request, and
+    ShoalError for other failures. Times are in seconds.
     """
 
     async def take(self, **charge: Unpack[Charge]) -> AsyncDecision:
-        """Charge a request. Under a leaky limit, return at its turn."""
+        """Charge a request, or raise Denied.
+
+        A leaky limit queues requests, so under such a limit this returns only when the request may
+        go ahead.
+        """
         charges = [clean(charge)]
         return AsyncDecision(self, charges, await self._session().sidecar.take(charges))
 
@@ -46,7 +56,9 @@ class AsyncShoal(Client):
         cleaned = [clean(charge) for charge in charges]
         return AsyncDecision(self, cleaned, await self._session().sidecar.take(cleaned))
 
-    # limit and hold are no async def, so that they notice a call that is never awaited.
+    # limit and hold are plain functions that return a coroutine, so that they can count a call even
+    # if it is never awaited. The middleware then fails the request, which would otherwise pass
+    # without its limit.
 
     @overload
     def limit(self, /, **charge: Unpack[Charge]) -> Steps[AsyncDecision]: ...
@@ -83,28 +95,33 @@ class AsyncShoal(Client):
         return hold()
 
     async def wait_for_turn(self, *, wait: float, **charge: Unpack[Charge]) -> AsyncDecision:
-        """Charge a call to a provider, and return at its turn, within wait seconds."""
+        """Wait until the limit has the tokens, and charge them, to pace calls to a provider.
+
+        It raises Denied if that would take more than wait seconds. The wait goes on while the
+        sidecar restarts.
+        """
         cleaned = clean(charge)
         return AsyncDecision(self, [cleaned], await self._session().wait_for_turn(cleaned, wait))
 
     def slot(self, *, wait: float = 0, ttl: float = 10, **subject: Unpack[Subject]) -> "AsyncSlot":
         """Hold a slot of a concurrency limit, after waiting for it for up to wait seconds.
 
-        Use the result with async with, or as a decorator. The event loop renews the slot. If it is
-        blocked, or this process dies, the slot is free after ttl, which is 1 to 3,600 seconds.
+        Use the result with async with, or as a decorator. The event loop renews the slot. If the
+        loop is blocked, or this process dies, the slot is freed after ttl, which is 1 to 3,600
+        seconds. Entering raises Denied if no slot becomes free in time.
         """
         return AsyncSlot(self, clean(subject), wait, ttl)
 
     async def block(self, *, seconds: float, **subject: Unpack[Subject]) -> None:
-        """Deny a key for some time, and pause the calls that wait for its turn."""
+        """Deny all requests of a key for some seconds. Its calls of wait_for_turn pause too."""
         await self.call("/block", {**subject, "seconds": seconds})
 
     async def quota(self, **subject: Unpack[Subject]) -> Quota:
-        """Like Shoal.quota."""
+        """Return what a key has used of its rule's quota. See Shoal.quota for the errors."""
         return quota_of(await self.call("/quota", subject))
 
     async def import_quota(self, *, used: int, as_of: datetime, **subject: Unpack[Subject]) -> None:
-        """Like Shoal.import_quota."""
+        """Raise a quota's usage to another limiter's count. See Shoal.import_quota."""
         await self.call("/import-quota", {**subject, "used": used, "as_of": format_as_of(as_of)})
 
     async def call(self, path: str, body: Mapping[str, object]) -> dict[str, Any]:
@@ -132,7 +149,9 @@ class AsyncSlot:
     def __init__(self, shoal: AsyncShoal, subject: Fields, wait: float, ttl: float) -> None:
         self._shoal = shoal
         self._request = subject, wait, ttl
-        self._held: list[tuple[Session, Lease]] = []  # one is as good as another
+        # Tasks may share this object. All its leases are for the same rule and key, so a task that
+        # leaves may release any of them.
+        self._held: list[tuple[Session, Lease]] = []
 
     async def __aenter__(self) -> None:
         session = self._shoal._session()

@@ -31,7 +31,7 @@ class Client(ABC):
             url or os.environ.get("SHOAL_URL") or "http://127.0.0.1:7480",
             token or os.environ.get("SHOAL_API_TOKEN", ""),
         )
-        # shoal.testing replaces both.
+        # shoal.testing.fake patches these two attributes.
         self._sessions = Sessions(endpoint, timeout)
         self._current_request = current_request
 
@@ -40,7 +40,7 @@ class Client(ABC):
         """Return the session of the caller's process or event loop."""
 
     async def _limit(self, request: Request, charges: list[Fields]) -> tuple[list[Fields], Reply]:
-        """Return the charges that were made, and their reply."""
+        """Charge a request. Return the charges and the reply, both empty after failing open."""
         for charge in charges:
             request.check_address(charge)
         try:
@@ -63,7 +63,7 @@ class Client(ABC):
             raise RuntimeError("the request has ended while hold waited, so it has no slot")
 
     async def _call(self, path: str, body: Mapping[str, object]) -> Fields:
-        if not re.fullmatch("/[A-Za-z-]+", path):  # a line break would add a call
+        if not re.fullmatch("/[A-Za-z-]+", path):  # a line break would inject a second call
             raise ValueError(f"the path is {path!r}; write it like /usage")
         fields = clean(body)
         wait = fields.get("wait")

@@ -27,8 +27,9 @@ class Decision(BaseDecision):
     def settle(self, cost: float | Sequence[float]) -> None:
         """Replace the charge with the true cost, rounded up. A cost of 0 refunds it.
 
-        After take_all, give one cost for all charges, or one for each. The work is done by
-        now, so a failure is only logged, and the estimate may stay charged.
+        After take_all, give one cost that applies to each charge, or a list with a cost for each. A
+        failure of the sidecar is only logged, because your work is done by then; the earlier cost
+        may stay charged.
         """
         run(self._settle(cost))
 
@@ -36,11 +37,16 @@ class Decision(BaseDecision):
 class Shoal(Client):
     """A client, which threads and forked processes may share. Its methods block.
 
-    A method raises Denied if a limit denies the request, and ShoalError for other failures.
+    A method raises Denied if a limit denies the request, and ShoalError for other failures. Times
+    are in seconds.
     """
 
     def take(self, **charge: Unpack[Charge]) -> Decision:
-        """Charge a request. Under a leaky limit, return at its turn."""
+        """Charge a request, or raise Denied.
+
+        A leaky limit queues requests, so under such a limit this returns only when the request may
+        go ahead.
+        """
         charges = [clean(charge)]
         return Decision(self, charges, run(self._session().sidecar.take(charges)))
 
@@ -69,7 +75,11 @@ class Shoal(Client):
         run(self._hold(self._request(), clean(subject), wait, ttl))
 
     def wait_for_turn(self, *, wait: float, **charge: Unpack[Charge]) -> Decision:
-        """Charge a call to a provider, and return at its turn, within wait seconds."""
+        """Wait until the limit has the tokens, and charge them, to pace calls to a provider.
+
+        It raises Denied if that would take more than wait seconds. The wait goes on while the
+        sidecar restarts.
+        """
         cleaned = clean(charge)
         return Decision(self, [cleaned], run(self._session().wait_for_turn(cleaned, wait)))
 
@@ -77,27 +87,29 @@ class Shoal(Client):
         """Hold a slot of a concurrency limit, after waiting for it for up to wait seconds.
 
         Use the result in a with statement, or as a decorator. A thread renews the slot. If this
-        process dies or freezes, the slot is free after ttl, which is 1 to 3,600 seconds.
+        process dies or freezes, the slot is freed after ttl, which is 1 to 3,600 seconds. Entering
+        raises Denied if no slot becomes free in time.
         """
         return Slot(self, clean(subject), wait, ttl)
 
     def block(self, *, seconds: float, **subject: Unpack[Subject]) -> None:
-        """Deny a key for some time, and pause the calls that wait for its turn."""
+        """Deny all requests of a key for some seconds. Its calls of wait_for_turn pause too."""
         self.call("/block", {**subject, "seconds": seconds})
 
     def quota(self, **subject: Unpack[Subject]) -> Quota:
         """Return what a key has used of its rule's quota, and when the period ends.
 
-        The ShoalError has the http_status 422 if the rule has no quota, and 503 while the numbers
-        aren't exact; then try again.
+        It charges nothing. It raises a ShoalError whose http_status is 422 if the rule has no
+        quota, or 503 if the exact count isn't available, as during a failover; then try again.
         """
         return quota_of(self.call("/quota", subject))
 
     def import_quota(self, *, used: int, as_of: datetime, **subject: Unpack[Subject]) -> None:
         """Raise the usage of a quota to the count that another limiter had at the time as_of.
 
-        It is harmless to repeat. The errors are those of quota, and the http_status 409 if as_of
-        lies in another period.
+        It never lowers the usage, and is safe to repeat. as_of needs a time zone. It raises the
+        errors of quota, and a ShoalError with the http_status 409 if as_of isn't in the current
+        period.
         """
         self.call("/import-quota", {**subject, "used": used, "as_of": format_as_of(as_of)})
 
@@ -123,7 +135,9 @@ class Slot:
     def __init__(self, shoal: Shoal, subject: Fields, wait: float, ttl: float) -> None:
         self._shoal = shoal
         self._request = subject, wait, ttl
-        self._held: list[tuple[int, Session, Lease]] = []  # one is as good as another
+        # Threads may share this object. All its leases are for the same rule and key, so a thread
+        # that leaves may release any of them.
+        self._held: list[tuple[int, Session, Lease]] = []
 
     def __enter__(self) -> None:
         session = self._shoal._session()

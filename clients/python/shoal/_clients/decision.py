@@ -25,7 +25,7 @@ class BaseDecision:
 
     async def _settle(self, cost: float | Sequence[float]) -> None:
         count = len(self._charges)
-        if count == 0:  # a middleware has failed open
+        if count == 0:  # the request has failed open, so nothing was charged
             return
         costs = cost if isinstance(cost, Sequence) and not isinstance(cost, str) else [cost] * count
         if len(costs) != count:

@@ -7,9 +7,13 @@ from .._errors import ShoalError, is_mistake, log
 from .._fields import Fields
 from .sidecar import Sidecar
 
-_YOUNG_PERIOD = 0.2  # less than a third of the shortest ttl
+# A lease gets its renewer at most this long after it begins. That is in time for the first renewal,
+# which is due after a third of the ttl, so after 0.33 s or more.
+_YOUNG_PERIOD = 0.2
 _RENEW_RETRY_DELAY = 0.5
-_RELEASE_PERIOD = 3  # for which a release holds up its caller, whose process may be about to exit
+# How long a caller waits while a release is retried. Leaving the retries to the background at once
+# would lose them if the process is about to exit.
+_RELEASE_PERIOD = 3
 _FIRST_RELEASE_RETRY_DELAY = 0.05
 _LONGEST_RELEASE_RETRY_DELAY = 0.5
 
@@ -28,7 +32,8 @@ class Lease:
     async def keep(self) -> None:
         """Renew the slot until end is called, and then release it.
 
-        One coroutine does both, because a renewal that came after the release would count again.
+        One coroutine does both, so that no renewal can reach the sidecar after the release. Such a
+        renewal would take the slot again.
         """
         try:
             await self._renew()
@@ -42,7 +47,7 @@ class Lease:
         await self._released.wait(math.inf)
 
     async def _renew(self) -> None:
-        interval = self.ttl / 3  # leaves time for another try after a timeout
+        interval = self.ttl / 3  # after a renewal has timed out, another can still come in time
         pause = self._began + interval - self._sidecar.runtime.now()
         is_failing = False
         while not await self._work_ended.wait(pause):
@@ -56,14 +61,21 @@ class Lease:
 
 
 class Leases:
-    """Starts Lease.keep only for slots that last a while, so that most need no thread.
+    """The leases of one session.
 
-    It has no lock, because the garbage collector may end a lease in the middle of any method.
+    Most slots are released within moments, and starting a thread to renew each would be wasteful.
+    So a new lease is "young", and has no renewer. A shared timer starts Lease.keep for the leases
+    that are still held when it fires.
+
+    The class has no lock, because the garbage collector may call end in the middle of any method,
+    on the same thread, which would deadlock. It relies on dict.pop being atomic instead.
     """
 
     def __init__(self, sidecar: Sidecar) -> None:
         self._sidecar = sidecar
-        self._young: dict[Lease, bool] = {}  # whoever pops a lease must release it
+        # The young leases. If end and _keep_young race for one, only the method that pops it
+        # releases it, or starts the renewer that will.
+        self._young: dict[Lease, bool] = {}
         self._has_timer = False
 
     def begin(self, slot: Fields, ttl: float) -> Lease:
@@ -73,7 +85,7 @@ class Leases:
             self._has_timer = True
             try:
                 self._sidecar.runtime.later(_YOUNG_PERIOD, self._keep_young)
-            except BaseException:  # starting a thread blocks, so a job's timeout can come here
+            except BaseException:  # such as a job's timeout, while the timer's thread starts
                 self._has_timer = False
                 self.end(lease)
                 raise
@@ -86,7 +98,9 @@ class Leases:
         return self._sidecar.runtime.finish(steps)
 
     def _keep_young(self) -> None:
-        self._has_timer = False  # first, so that a lease which the copy misses sets a new timer
+        # Clear this before copying _young. A lease that another thread adds after the copy then
+        # sets a new timer, rather than never being renewed.
+        self._has_timer = False
         for lease in self._young.copy():
             if self._young.pop(lease, False):
                 self._sidecar.runtime.spawn(lease.keep())
@@ -97,7 +111,7 @@ async def release(sidecar: Sidecar, slot: Fields, ttl: float) -> None:
     is_done = False
     try:
         is_done = await _try_to_release(sidecar, slot, min(ttl, sidecar.timeout, _RELEASE_PERIOD))
-    finally:  # also after a job's timeout
+    finally:  # also runs if a job's timeout interrupts the attempt
         if not is_done:
             sidecar.runtime.spawn(_try_to_release(sidecar, slot, ttl))
 

@@ -13,7 +13,7 @@ class Call(Protocol):
     """A call of the JSON API that has begun."""
 
     async def reply(self) -> Reply:
-        """Return the reply, or raise ShoalError. After an interruption, it may be asked again."""
+        """Return the reply, or raise ShoalError. If interrupted, it may be awaited again."""
 
 
 class Transport(Protocol):

@@ -19,10 +19,14 @@ class Session:
         return await TurnWait(self.sidecar, self._queues, charge, wait).run()
 
     async def take_slot(self, subject: Fields, wait: float, ttl: float, fails_open: bool) -> Fields:
-        """Take a slot, which the caller must pass at once to leases.begin of some session."""
+        """Take a slot, and return the fields that identify it.
+
+        Nothing renews the slot yet, so the caller must at once pass the fields to leases.begin, of
+        this session or another.
+        """
         reply = await SlotWait(self.sidecar, self._queues, subject, wait, ttl, fails_open).run()
         return {**subject, "slot": reply["answer"]["slot"]}
 
     async def acquire(self, subject: Fields, wait: float, ttl: float) -> Lease:
-        """Take a slot, which the caller must pass to leases.end."""
+        """Take a slot, and keep it renewed until the caller passes the lease to leases.end."""
         return self.leases.begin(await self.take_slot(subject, wait, ttl, fails_open=False), ttl)

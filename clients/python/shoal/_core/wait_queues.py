@@ -7,13 +7,14 @@ from itertools import islice
 
 from .runtime import Event
 
-# The callers of a line that may ask the sidecar at once. More would use up its room for waiters,
-# and if this process were killed, all the turns that they have booked would go unused.
+# How many callers of one queue may ask the sidecar at once; they are the queue's "front". More
+# could exhaust the sidecar's cap on waiting calls, and if this process were killed, all the turns
+# that they had booked would go unused.
 FRONT_SIZE = 32
 
 
 class WaitQueues:
-    """Sets each caller's event when that caller reaches the front of its line."""
+    """Sets each caller's event when that caller reaches the front of its queue."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -27,7 +28,7 @@ class WaitQueues:
             return len(queue) <= FRONT_SIZE
 
     def leave(self, name: Hashable, caller: Event) -> None:
-        """Remove a caller, if it is in the line."""
+        """Remove a caller, if it is in the queue, and wake the one that moves into the front."""
         with self._lock:
             queue = self._queues.pop(name, OrderedDict())
             queue.pop(caller, None)

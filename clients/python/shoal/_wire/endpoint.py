@@ -7,8 +7,9 @@ from urllib.parse import quote, urlsplit
 from .._errors import ShoalError, Unreachable
 from .reply import WireError
 
-# A connection isn't reused after so many seconds of quiet. A proxy may have ended it while this
-# process was frozen, as on AWS Lambda, and a call that is lost on it can't be repeated.
+# A connection that has been idle for this many seconds isn't reused. A proxy may have closed it
+# unnoticed while this process was frozen, as on AWS Lambda. A call sent on it would then fail, and
+# couldn't be repeated, because the client can't know whether the sidecar has charged it.
 IDLE_TIMEOUT = 2
 
 _SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
@@ -32,7 +33,8 @@ class Endpoint:
 
     @property
     def tls(self) -> ssl.SSLContext:
-        # gevent replaces the class, and a context from before that can't wrap its sockets.
+        # gevent's monkey patching replaces ssl.SSLContext. A context that was made before the
+        # patching can't wrap gevent's sockets, so make a new one if the class has changed.
         if not isinstance(self._tls, ssl.SSLContext):
             self._tls = ssl.create_default_context()
         return self._tls
@@ -45,7 +47,8 @@ class Endpoint:
         ).encode()
 
     def no_connection(self, path: str, cause: OSError) -> ShoalError:
-        # Users fail open on Unreachable, so it must not be what an overload causes.
+        # Users fail open on Unreachable. A timeout or a lack of file descriptors may come from an
+        # overload, when the limits are needed most, so those give a plain ShoalError.
         is_overload = isinstance(cause, TimeoutError) or cause.errno in _SHORTAGES
         kind = ShoalError if is_overload else Unreachable
         return kind(f"{path}: no connection to {self._url}: {cause}")

@@ -1,4 +1,4 @@
-"""What both protocols deliver."""
+"""The types that plain HTTP and the stream have in common."""
 
 from typing import Any, Protocol, TypedDict
 
@@ -6,7 +6,7 @@ from typing import Any, Protocol, TypedDict
 class Reply(TypedDict):
     call: int  # the calls of a connection are numbered from 0
     status: int
-    headers: dict[str, str]  # those about limits, in lower case
+    headers: dict[str, str]  # only the rate limit headers, with names in lower case
     answer: dict[str, Any]
 
 
@@ -21,9 +21,11 @@ class WireError(Exception):
 class Wire(Protocol):
     """The protocol of one connection."""
 
-    accepted: int | None  # once set, the sidecar looks at no call with this number or a higher one
+    # None until the sidecar announces the end of the connection. It then answers only the calls
+    # below this number, and ignores the others, which may be sent again.
+    accepted: int | None
 
     def encode(self, path: str, body: str) -> bytes: ...
 
     def decode(self, data: bytes) -> list[Reply]:
-        """Return the replies that data completes, or raise WireError. b"" is the end."""
+        """Return the replies that data completes, or raise WireError. b"" means end of file."""
