@@ -6,21 +6,17 @@ import (
 	"go/parser"
 	"go/token"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
 
 	"github.com/shoal-dev/shoal/internal/testutil/setup"
-	"github.com/shoal-dev/shoal/test/integration/internal/program"
 )
 
 // Each row of the table of features in the guide for Flask-Limiter names an example, and the
 // example is a whole program without functions from elsewhere.
 func TestTableOfFeatures(t *testing.T) {
-	const dir = "../../../examples/parts/flask"
-	program.Must(t, exec.Command("go", "test", "-C", dir)) // compares each example's output
-	names, err := filepath.Glob(dir + "/*.go")
+	names, err := filepath.Glob("flask/*.go")
 	setup.Must(t, err)
 	var files []*ast.File
 	for _, name := range names {
