@@ -106,14 +106,14 @@ func operatorRoutes(node *cluster.Node) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 
-	password := os.Getenv("ADMIN_PASSWORD")
-	if password == "" {
-		log.Print("the admin page is off, because ADMIN_PASSWORD isn't set")
-		return mux, nil
-	}
-	page, err := admin.New(node, admin.Options{Password: credential.New(password)})
-	if err != nil {
+	// Without a password the replica doesn't start, or a deploy could take the kill switch away unnoticed.
+	password := credential.New(os.Getenv("ADMIN_PASSWORD"))
+	if err := password.Check(); err != nil {
 		return nil, fmt.Errorf("ADMIN_PASSWORD: %w", err)
+	}
+	page, err := admin.New(node, admin.Options{Password: password})
+	if err != nil {
+		return nil, err
 	}
 	mux.Handle("/admin/", http.StripPrefix("/admin", page))
 	return mux, nil

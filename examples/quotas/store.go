@@ -2,12 +2,9 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"database/sql"
+	"encoding/json"
 	"errors"
-	"fmt"
-	"log"
-	"sync"
 	"time"
 )
 
@@ -15,20 +12,60 @@ type customer struct{ id, plan string }
 
 var errNoCustomer = errors.New("there is no such customer")
 
-// A store is the service's own database. A period is identified by its end.
+// A store is the service's own database. It is safe for concurrent use.
 type store interface {
-	customers(ctx context.Context) ([]customer, error)
+	// check returns an error unless the store can look up keys and save readings.
+	check(ctx context.Context) error
+	// customerByKey returns errNoCustomer if the key is unknown or revoked, or its customer has canceled.
+	customerByKey(ctx context.Context, hash keyHash) (customer, error)
+	// customerByID returns errNoCustomer if the ID is unknown.
 	customerByID(ctx context.Context, id string) (customer, error)
-	customerByAPIKey(ctx context.Context, key string) (customer, error)
-	saveUsage(ctx context.Context, id string, end time.Time, used int64) error
-	addNotice(ctx context.Context, id string, end time.Time, count int64) (isNew bool, err error)
+	// customersAfter returns the first n customers whose IDs sort after id, in that order.
+	customersAfter(ctx context.Context, id string, n int) ([]customer, error)
+	// saveReadings stores the usage that has changed, and the notices that are new.
+	saveReadings(ctx context.Context, readings []reading) error
 }
+
+// Without these timeouts, a frozen database would hang the requests and the export.
+const (
+	lookupTimeout = 2 * time.Second  // of a query for one customer
+	pageTimeout   = 30 * time.Second // of a query for a page of the export
+)
 
 // sqlStore has the tables of schema.sql.
 type sqlStore struct{ db *sql.DB }
 
-func (s sqlStore) customers(ctx context.Context) (all []customer, err error) {
-	rows, err := s.db.QueryContext(ctx, "SELECT id, plan FROM customers")
+// check runs real statements, because a ping would miss an absent table or a read-only server.
+func (s sqlStore) check(ctx context.Context) error {
+	if _, err := s.customerByKey(ctx, keyHash{}); !errors.Is(err, errNoCustomer) {
+		return err
+	}
+	return s.saveReadings(ctx, nil)
+}
+
+func (s sqlStore) customerByKey(ctx context.Context, hash keyHash) (customer, error) {
+	return s.lookUp(ctx, `SELECT id, plan FROM customers JOIN api_keys ON customer = id
+		WHERE hash = $1 AND revoked_at IS NULL AND canceled_at IS NULL`, hash[:])
+}
+
+func (s sqlStore) customerByID(ctx context.Context, id string) (customer, error) {
+	return s.lookUp(ctx, "SELECT id, plan FROM customers WHERE id = $1", id)
+}
+
+func (s sqlStore) lookUp(ctx context.Context, query string, arg any) (c customer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	err = s.db.QueryRowContext(ctx, query, arg).Scan(&c.id, &c.plan)
+	if errors.Is(err, sql.ErrNoRows) {
+		return c, errNoCustomer
+	}
+	return c, err
+}
+
+func (s sqlStore) customersAfter(ctx context.Context, id string, n int) (page []customer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	rows, err := s.db.QueryContext(ctx, "SELECT id, plan FROM customers WHERE id > $1 ORDER BY id LIMIT $2", id, n)
 	if err != nil {
 		return nil, err
 	}
@@ -38,75 +75,38 @@ func (s sqlStore) customers(ctx context.Context) (all []customer, err error) {
 		if err := rows.Scan(&c.id, &c.plan); err != nil {
 			return nil, err
 		}
-		all = append(all, c)
+		page = append(page, c)
 	}
-	return all, rows.Err()
+	return page, rows.Err()
 }
 
-func (s sqlStore) customerByID(ctx context.Context, id string) (customer, error) {
-	return scanCustomer(s.db.QueryRowContext(ctx, "SELECT id, plan FROM customers WHERE id = $1", id))
-}
+const saveReadingsSQL = `
+	-- Drop a reading if the customer's plan has changed since the export listed it. An upgraded customer
+	-- would get a notice about the former quota, and a new billing day could erase the former period's row.
+	WITH readings AS (
+		SELECT * FROM json_to_recordset($1)
+			AS r (customer text, plan text, period_end timestamptz, used bigint, quota bigint, needs_notice boolean)
+		WHERE plan = (SELECT plan FROM customers WHERE id = r.customer)
+	),
+	-- Leave unchanged counts out before the upsert. DO UPDATE ... WHERE would still lock their rows, and a
+	-- lock is a write.
+	saved AS (
+		INSERT INTO usage (customer, period_end, used, highest)
+		SELECT customer, period_end, used, used FROM readings r
+		WHERE used <> coalesce((SELECT used FROM usage WHERE customer = r.customer AND period_end = r.period_end), 0)
+		ON CONFLICT (customer, period_end) DO UPDATE SET used = excluded.used, highest = greatest(usage.highest, excluded.used)
+	)
+	INSERT INTO notices (customer, period_end, quota, used)
+	SELECT customer, period_end, quota, used FROM readings WHERE needs_notice
+	ON CONFLICT DO NOTHING`
 
-func (s sqlStore) customerByAPIKey(ctx context.Context, key string) (customer, error) {
-	hash := sha256.Sum256([]byte(key))
-	return scanCustomer(s.db.QueryRowContext(ctx, "SELECT id, plan FROM customers WHERE api_key_hash = $1", hash[:]))
-}
-
-func scanCustomer(row *sql.Row) (c customer, err error) {
-	err = row.Scan(&c.id, &c.plan)
-	if errors.Is(err, sql.ErrNoRows) {
-		return c, errNoCustomer
-	}
-	return c, err
-}
-
-func (s sqlStore) saveUsage(ctx context.Context, id string, end time.Time, used int64) error {
-	_, err := s.db.ExecContext(ctx, `INSERT INTO usage VALUES ($1, $2, $3, $3) ON CONFLICT (customer, period_end)
-		DO UPDATE SET used = $3, highest = greatest(usage.highest, $3) WHERE usage.used <> $3`, id, end, used)
-	return err
-}
-
-func (s sqlStore) addNotice(ctx context.Context, id string, end time.Time, count int64) (bool, error) {
-	result, err := s.db.ExecContext(ctx, "INSERT INTO notices VALUES ($1, $2, $3) ON CONFLICT DO NOTHING", id, end, count)
+func (s sqlStore) saveReadings(ctx context.Context, readings []reading) error {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	array, err := json.Marshal(append([]reading{}, readings...)) // a nil slice would be null instead of []
 	if err != nil {
-		return false, err
+		return err
 	}
-	added, err := result.RowsAffected()
-	return added == 1, err
-}
-
-// sampleStore lets you try the service without a database. Delete it from your copy.
-type sampleStore struct{ usage, notices sync.Map }
-
-var (
-	acme   = customer{"acme", "free"}
-	globex = customer{"globex", "gold"}
-)
-
-func (*sampleStore) customers(context.Context) ([]customer, error) {
-	return []customer{acme, globex}, nil
-}
-
-func (s *sampleStore) customerByID(ctx context.Context, id string) (customer, error) {
-	return s.customerByAPIKey(ctx, id+"-key")
-}
-
-func (*sampleStore) customerByAPIKey(_ context.Context, key string) (customer, error) {
-	c, ok := map[string]customer{"acme-key": acme, "globex-key": globex}[key]
-	if !ok {
-		return c, errNoCustomer
-	}
-	return c, nil
-}
-
-func (s *sampleStore) saveUsage(_ context.Context, id string, end time.Time, used int64) error {
-	if previous, _ := s.usage.Swap(id, used); previous != used {
-		log.Printf("export: %s has used %d in the period until %s", id, used, end.Format(time.DateOnly))
-	}
-	return nil
-}
-
-func (s *sampleStore) addNotice(_ context.Context, id string, end time.Time, count int64) (bool, error) {
-	_, isOld := s.notices.LoadOrStore(fmt.Sprint(id, " ", end, " ", count), true)
-	return !isOld, nil
+	_, err = s.db.ExecContext(ctx, saveReadingsSQL, string(array))
+	return err
 }

@@ -25,8 +25,8 @@ func TestCopiesBuildAndRun(t *testing.T) {
 		"hello":      {"-listen 127.0.0.1:8000", "200 200 200 200 200 429", []string{"Hello!"}, ""},
 		"production": {"-listen 127.0.0.1:8080 -ops 127.0.0.1:8081", "200 200 200 200", []string{"Hello, ann", "shoal_members"}, ""},
 		"quotas": {
-			"-listen 127.0.0.1:8080 -ops 127.0.0.1:8081 -export-every 100ms", "200 500 200 200",
-			[]string{"800 of 1000 used", "quota@free"}, "notice to acme",
+			"-listen 127.0.0.1:8080 -ops 127.0.0.1:8081 -export-every 100ms", "200 200 500 200 200",
+			[]string{"800 of 1000 used", "quota@free"}, "notice customer=acme used=800",
 		},
 	}
 	sources, _ := filepath.Glob(sourceDir + "/*/main.go")
@@ -72,13 +72,16 @@ func TestCopiesBuildAndRun(t *testing.T) {
 	}
 }
 
-// copyAndBuild returns a new module with an example's source, and the program "service".
+// copyAndBuild returns a new module with an example's source, and the program "service". It also runs the
+// example's tests there.
 func copyAndBuild(t *testing.T, name string) (dir string) {
 	const script = `cp "$ROOT/examples/$NAME"/*.go .
+		rm -f stories_test.go
 		go mod init example.com/service
 		for m in '' /contrib/prom; do go mod edit -replace "github.com/shoal-dev/shoal$m=$ROOT$m"; done
 		go mod tidy
-		go build`
+		go build
+		go test`
 	shell := exec.Command("sh", "-ec", script)
 	shell.Dir, shell.Env = t.TempDir(), append(os.Environ(), "ROOT="+program.Root(t), "NAME="+name, "GOWORK=")
 	program.Must(t, shell)

@@ -36,6 +36,9 @@ func environment(env ...string) []string {
 	return slices.Concat(os.Environ(), []string{"SHOAL_REQUEST_TIMEOUT=10s", "ADMIN_PASSWORD=" + password, "DATABASE_URL=", "no_proxy=*"}, env)
 }
 
+// withoutServers has the flags with which each service starts without a database.
+var withoutServers = map[string][]string{"production": nil, "quotas": {"-sample"}}
+
 // A replica is a process of an example that has a port for clients and one for operators.
 type replica struct {
 	*program.Process

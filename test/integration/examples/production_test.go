@@ -49,8 +49,8 @@ func TestStopDrainsTheServer(t *testing.T) {
 }
 
 func TestOnlyOperatorsSeeTheirPages(t *testing.T) {
-	for _, name := range []string{"production", "quotas"} {
-		r := start(t, name, nil)
+	for name, flags := range withoutServers {
+		r := start(t, name, nil, flags...)
 		r.awaitReady(t)
 		for url, wantServed := range map[string]bool{
 			r.admin():         true,
@@ -65,12 +65,11 @@ func TestOnlyOperatorsSeeTheirPages(t *testing.T) {
 	}
 }
 
-func TestNoPasswordMeansNoAdminPage(t *testing.T) {
-	for _, name := range []string{"production", "quotas"} {
-		r := start(t, name, []string{"ADMIN_PASSWORD="})
-		r.awaitReady(t)
-		if response, err := get(r.admin()); err != nil || response.StatusCode != http.StatusNotFound {
-			t.Errorf("%s: GET /admin/ = %v, %v; want status 404", name, response, err)
+func TestNoPasswordEndsTheProgram(t *testing.T) {
+	for name, flags := range withoutServers {
+		r := start(t, name, []string{"ADMIN_PASSWORD="}, flags...)
+		if err := r.Wait(); !r.Ended() || err == nil || !strings.Contains(r.Stderr.String(), "ADMIN_PASSWORD: ") {
+			t.Errorf("%s ended with %v, want an error that names ADMIN_PASSWORD", name, err)
 		}
 	}
 }
@@ -81,8 +80,8 @@ func TestTakenPortEndsTheProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	for _, name := range []string{"production", "quotas"} {
-		p := program.Start(t, command(t, name, nil, "-listen", "127.0.0.1:0", "-ops", taken.Addr().String()))
+	for name, flags := range withoutServers {
+		p := program.Start(t, command(t, name, nil, append(flags, "-listen", "127.0.0.1:0", "-ops", taken.Addr().String())...))
 		if err := p.Wait(); !p.Ended() || err == nil || !strings.Contains(p.Stderr.String(), taken.Addr().String()) {
 			t.Errorf("%s ended with %v, want an error that names the address", name, err)
 		}

@@ -12,7 +12,6 @@
 //	go run ./processes/soak                  nothing grows in half an hour
 //	go run ./processes/idle                  the CPU time of a replica without requests
 //
-// Package export times the export of 100,000 customers. The step upgrade of .ci/nightly deploys
-// from an earlier commit under load, and the step losses kills a zone and starts thirty replicas at
-// once.
+// The step upgrade of .ci/nightly deploys from an earlier commit under load, and the step losses
+// kills a zone and starts thirty replicas at once.
 package processes

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestReadCounts(t *testing.T) {
+	asOf := time.Date(2027, 1, 17, 9, 30, 0, 0, time.UTC)
+	for _, file := range []string{
+		"acme,700,2027-01-17T09:30:00Z",
+		"\ufeff\"acme\", \"700\",2027-01-17T10:30:00+01:00\r\n\r\n",
+		" acme , 700 , 2027-01-17T09:30:00Z \n",
+		"acme,700,2027-01-17 09:30:00.000000+00\n",
+		"acme,700,2027-01-17 15:00:00+05:30\n",
+	} {
+		counts, err := readCounts(strings.NewReader(file))
+		if err != nil || len(counts) != 1 {
+			t.Fatalf("readCounts(%q) = %v, %v; want one count", file, counts, err)
+		}
+		if c := counts[0]; c.customer != "acme" || c.used != 700 || !c.asOf.Equal(asOf) {
+			t.Errorf("readCounts(%q) = %v, want 700 of acme as of %v", file, c, asOf)
+		}
+	}
+}
+
+func TestReadCountsNamesTheError(t *testing.T) {
+	const first = "globex,0,2027-01-17T09:30:00Z\n"
+	for file, want := range map[string]string{
+		"\n":                             "empty",
+		"customer,used,as_of\n" + first:  `line 1: the count is "used"`,
+		"acme;700;2027-01-17T09:30:00Z":  "line 1: wrong number of fields",
+		first + "acme,700":               "line 2: wrong number of fields",
+		first + "acme,1.234,2027-01-17":  `line 2: the count is "1.234"`,
+		first + "acme,-1,2027-01-17":     `line 2: the count is "-1"`,
+		"acme,700,2027-01-17 09:30:00\n": "time zone",
+		first + "\n " + first:            `lines 1 and 3 both have the customer "globex"`,
+	} {
+		if _, err := readCounts(strings.NewReader(file)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("readCounts(%q) = %v, want an error with %q", file, err, want)
+		}
+	}
+}
+
+func TestImportGoesOnAfterARefusedLine(t *testing.T) {
+	simulate(t, func(s *testService) {
+		now := time.Now()
+		err := s.importCounts(s.t.Context(), s.node, []oldCount{
+			{1, "nobody", 5, now},
+			{2, "globex", 5, now.AddDate(0, -2, 0)},
+			{3, "acme", 700, now},
+		})
+		for _, want := range []string{`line 1, customer "nobody": there is no`, `line 2, customer "globex": cluster: the usage belongs`} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				s.t.Errorf("importCounts() = %v, want an error with %q", err, want)
+			}
+		}
+		s.wantUsed("acme", 700)
+		s.wantUsed("globex", 0)
+	})
+}
