@@ -20,7 +20,7 @@ func ExampleCostByHandler() {
 	}
 	defer node.Close()
 	limits := httpmw.New(node, httpmw.ClientIP())
-	tokens := limits.Rule("tokens", "1000000/month calendar",
+	tokens := limits.Rule("tokens", "quota = 1000000/month calendar",
 		httpmw.PeekFirst(), httpmw.CostByHandler(), httpmw.Cost(4000))
 
 	for range 3 {

@@ -114,7 +114,7 @@ func Example_freeErrors() {
 		if status >= 500 {
 			return 0
 		}
-		return 1
+		return -1 // a negative number keeps the route's cost
 	})
 	handler := limits.
 		Rule("rate", "5/minute").
@@ -153,7 +153,7 @@ func Example_cluster() {
 		}
 
 		limits := httpmw.New(node, httpmw.ClientIP())
-		mux.Handle("GET /search", limits.Rule("search", "10/second; 10000/day calendar").Wrap(search))
+		mux.Handle("GET /search", limits.Rule("search", "10/second; quota = 10000/day calendar").Wrap(search))
 
 		return http.ListenAndServe(":8080", mux)
 	}

@@ -17,7 +17,7 @@ import (
 func newShop(limiter bucket.Limiter) http.Handler {
 	limits := httpmw.New(limiter, httpmw.ClientIP())
 	mux := http.NewServeMux()
-	mux.Handle("GET /search", limits.Rule("search", "1000/day calendar").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	mux.Handle("GET /search", limits.Rule("search", "quota = 1000/day calendar").Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	return mux
 }
 

@@ -19,21 +19,32 @@ import (
 type customerKey struct{}
 
 // stackRuns counts how often each part of the production stack has run, on all replicas.
-type stackRuns struct{ authentications, searches, exports atomic.Int64 }
+type stackRuns struct{ inventedKeys, searches, exports atomic.Int64 }
 
 // productionStack returns the handler that docs/http.md prints.
 func productionStack(node bucket.Limiter, runs *stackRuns) http.Handler {
 	search := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.searches.Add(1) })
 	export := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.exports.Add(1) })
+	var known sync.Map
+	hasKnownKey := func(r *http.Request) bool {
+		_, ok := known.Load(r.Header.Get("X-Customer"))
+		return ok
+	}
 	authenticate := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			runs.authentications.Add(1)
-			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), customerKey{}, r.Header.Get("X-Customer"))))
+			customer := r.Header.Get("X-Customer")
+			if strings.HasPrefix(customer, "invented") {
+				runs.inventedKeys.Add(1)
+				w.WriteHeader(http.StatusUnauthorized)
+				return
+			}
+			known.Store(customer, true)
+			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), customerKey{}, customer)))
 		})
 	}
 
 	limits := httpmw.New(node, httpmw.ContextValue(customerKey{}))
-	perAddress := limits.Rule("address", "1000/minute; slack 100", httpmw.TrustHops(1))
+	perAddress := limits.Rule("address", "1000/minute; slack 100", httpmw.TrustHops(1), httpmw.SkipIf(hasKnownKey))
 	plan := limits.Rule("rate", "10/second").Rule("quota", "quota = 10000/month calendar", httpmw.RefundDenied())
 
 	mux := http.NewServeMux()
@@ -61,17 +72,19 @@ func TestProductionStackRoundTrips(t *testing.T) {
 	})
 }
 
-// Three replicas get a flood of 5,000 requests in 12 s, while another customer searches twice a second.
+// Three replicas get a flood of 5,000 requests in 12 s, while another customer searches twice a second
+// from one of the flood's addresses.
 func TestProductionStackUnderAFlood(t *testing.T) {
 	const rounds, perRound = 25, 200
 	// An address has a burst of 1,000, and 12 s refill 200 tokens. Its slack can add 100, or hold them back.
 	for name, tt := range map[string]struct {
-		customers, addresses int
-		leastRuns, mostRuns  int64 // of the authentication
+		customer            string
+		addresses           int
+		leastRuns, mostRuns int64 // of the authentication, with an invented key
 	}{
-		"one address":        {1, 1, 1100, 1300},
-		"invented customers": {rounds * perRound, 1, 1100, 1300},
-		"invented addresses": {1, rounds * perRound, 5000, 5000},
+		"one address":    {"flooder", 1, 0, 0},
+		"many addresses": {"flooder", rounds * perRound, 0, 0},
+		"invented keys":  {"invented", 1, 1100, 1300},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunReplicas(t, 3, func(s *sim.Cluster) {
@@ -81,7 +94,7 @@ func TestProductionStackUnderAFlood(t *testing.T) {
 				for round := range rounds {
 					route := []string{"POST /export", "GET /search"}[round%2]
 					for i := round * perRound; i < (round+1)*perRound; i++ {
-						requests.Go(func() { stack.send(i, route, fmt.Sprint("flooder ", i%tt.customers), 1+i%tt.addresses) })
+						requests.Go(func() { stack.send(i, route, tt.customer, i%tt.addresses) })
 					}
 					requests.Go(func() {
 						if got := stack.send(round, "GET /search", "other", 0); got != http.StatusOK {
@@ -92,12 +105,12 @@ func TestProductionStackUnderAFlood(t *testing.T) {
 				}
 				requests.Wait()
 
-				runs := stack.authentications.Load() - rounds
+				runs := stack.inventedKeys.Load()
 				t.Logf("the flood ran the authentication %d times", runs)
 				if runs < tt.leastRuns || runs > tt.mostRuns {
 					s.Errorf("the flood ran the authentication %d times, want %d to %d", runs, tt.leastRuns, tt.mostRuns)
 				}
-				if tt.customers > 1 {
+				if tt.customer == "invented" {
 					return
 				}
 				if got := stack.exports.Load(); got != 5 {
@@ -105,7 +118,7 @@ func TestProductionStackUnderAFlood(t *testing.T) {
 				}
 				served := stack.searches.Load() - rounds + stack.exports.Load()
 				quota := bucket.MustRule("quota", "quota = 10000/month calendar")
-				if used := 10000 - s.Replicas[0].Left(quota, "flooder 0"); used != served {
+				if used := 10000 - s.Replicas[0].Left(quota, "flooder"); used != served {
 					s.Errorf("the flood used %d of its quota, want the %d served requests", used, served)
 				}
 			})

@@ -86,7 +86,7 @@ func TestDocsHaveTestedCode(t *testing.T) {
 
 // The first column of some tables has the text of a rule.
 func TestDocsHaveValidLimits(t *testing.T) {
-	inDocs(t, "(?m)^\\| (`\\d.*?`) \\|", 10, func(page, cell string) {
+	inDocs(t, "(?m)^\\| (`(?:quota = )?\\d.*?`) \\|", 10, func(page, cell string) {
 		for limits := range strings.SplitSeq(cell, ", ") {
 			if _, err := bucket.ParseRule("docs", strings.Trim(limits, "`")); err != nil {
 				t.Errorf("%s: ParseRule(%s): %v", page, limits, err)

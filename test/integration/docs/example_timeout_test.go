@@ -34,7 +34,7 @@ func TestTimeoutLetsNoWorkEscape(t *testing.T) {
 		if status >= 500 {
 			return 0
 		}
-		return 1
+		return -1 // a negative number keeps the route's cost
 	})
 	sim.Run(t, func(s *sim.Cluster) {
 		limits := httpmw.New(s.StartAlone().Node, httpmw.ClientIP())
