@@ -40,7 +40,7 @@ func main() {
 	ops := flag.String("ops", ":8081", "private address for metrics and the admin page")
 	flag.Parse()
 	if err := run(*listen, *ops); err != nil {
-		log.Fatal(err) // only here, because it skips deferred calls
+		log.Fatal(err) // not in run, where it would skip the deferred calls that close the node
 	}
 }
 
@@ -56,7 +56,7 @@ func run(listen, ops string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.Close()) }() // hands the counts over, after the servers have stopped
+	defer func() { err = errors.Join(err, node.Close()) }() // hands the counts to the other replicas, once the servers have stopped
 
 	operators, err := operatorRoutes(node)
 	if err != nil {
@@ -67,7 +67,7 @@ func run(listen, ops string) (err error) {
 	failed := make(chan error, 2)
 	for _, server := range []*http.Server{public, private} {
 		go func() { failed <- server.ListenAndServe() }()
-		defer server.Close() // ends the streams that outlast Shutdown, which frees their slots
+		defer server.Close() // cuts off streams that outlast Shutdown, so that they release their concurrency slots
 	}
 	select {
 	case <-ctx.Done():
@@ -86,7 +86,8 @@ func clientRoutes(node *cluster.Node) http.Handler {
 	})
 	limits := httpmw.New(node, httpmw.TrustHops(1)) // by address, behind one load balancer
 	perAddress := limits.Rule("address", "1000/hour fixed")
-	// All clients share this limit: set it to what your service can bear. Its slack saves a round trip.
+	// All clients share this limit: set it to what your service can bear. With slack, a replica admits most
+	// requests without asking the replica that counts the key.
 	capacity := limits.Rule("capacity", "10000/second; slack 1000", httpmw.Const("all"))
 
 	mux := http.NewServeMux()

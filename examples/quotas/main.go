@@ -67,7 +67,7 @@ func main() {
 	flag.BoolVar(&o.useSample, "sample", false, "use the sample customers, whose keys are public, instead of a database")
 	flag.Parse()
 	if err := run(o, flag.Args()); err != nil {
-		log.Fatal(err) // only here, because it skips deferred calls
+		log.Fatal(err) // not in run, where it would skip the deferred calls that close the node
 	}
 }
 

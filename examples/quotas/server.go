@@ -29,7 +29,7 @@ func serve(ctx context.Context, o options, config cluster.Config, store store) (
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.Close()) }() // hands the counts over, after all else has stopped
+	defer func() { err = errors.Join(err, node.Close()) }() // hands the counts to the other replicas, once all else has stopped
 	s := &service{node, store, allPlans()}
 	operators, err := s.operatorRoutes(node)
 	if err != nil {
@@ -41,8 +41,8 @@ func serve(ctx context.Context, o options, config cluster.Config, store store) (
 
 	clients := http.NewServeMux()
 	clients.Handle("/", s.apiRoutes())
-	// The probe ignores the database. An outage hits all replicas at once, so it would only make the load
-	// balancer drop them all.
+	// The probe doesn't check the database. An outage hits all replicas at once, so such a check would make
+	// the load balancer drop them all.
 	clients.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if !node.Ready() {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -66,7 +66,7 @@ func serve(ctx context.Context, o options, config cluster.Config, store store) (
 	case <-ctx.Done():
 	case err = <-failed:
 	}
-	drain, cancel := context.WithTimeout(context.Background(), 10*time.Second) // above your longest request
+	drain, cancel := context.WithTimeout(context.Background(), 10*time.Second) // longer than your slowest request
 	defer cancel()
 	if drainErr := public.Shutdown(drain); drainErr != nil {
 		return errors.Join(err, fmt.Errorf("waiting for the running requests: %w", drainErr))

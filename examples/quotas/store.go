@@ -81,8 +81,9 @@ func (s sqlStore) customersAfter(ctx context.Context, id string, n int) (page []
 }
 
 const saveReadingsSQL = `
-	-- Drop a reading if the customer's plan has changed since the export listed it. An upgraded customer
-	-- would get a notice about the former quota, and a new billing day could erase the former period's row.
+	-- Drop a reading if the customer's plan has changed since the export listed it. Otherwise an upgraded
+	-- customer would get a notice about the former quota. And after a change of the billing day and a reset,
+	-- a reading under the former plan would overwrite the former period's count with 0.
 	WITH readings AS (
 		SELECT * FROM json_to_recordset($1)
 			AS r (customer text, plan text, period_end timestamptz, used bigint, quota bigint, needs_notice boolean)

@@ -28,11 +28,12 @@ func Address(key httpmw.Key) func(*fiber.Ctx) string {
 	}
 }
 
-// visitHeaders calls f for each header line as it arrived. The parsed headers don't show which line a
-// proxy has added: some versions of fasthttp reorder them, or add the client's trailers.
+// visitHeaders calls f for each header line as it arrived. Only the order of the X-Forwarded-For lines
+// shows which one the proxy has added, and some versions of fasthttp reorder the parsed headers, or add the
+// client's trailers to them. A client could then forge its address.
 func visitHeaders(c *fiber.Ctx, f func(name, value []byte)) {
 	h := &c.Request().Header
-	if len(h.RawHeaders()) == 0 { // adaptor.FiberApp builds the request itself
+	if len(h.RawHeaders()) == 0 { // a request that adaptor.FiberApp has built has only parsed headers
 		//lint:ignore SA1019 the fasthttp version that Fiber v2 requires has no Header.All
 		h.VisitAll(f)
 		return
@@ -66,7 +67,7 @@ func LimitFailures(limiter bucket.Limiter, rule *bucket.Rule, key func(*fiber.Ct
 			return err
 		}
 		if c.Response().StatusCode() < http.StatusBadRequest {
-			_ = limiter.Refund(ctx, d.Receipt) // after an error, the request stays charged
+			_ = limiter.Refund(ctx, d.Receipt) // if the refund fails, the request stays charged
 		}
 		return nil
 	}
@@ -88,7 +89,7 @@ func LimitConcurrency(limiter bucket.Limiter, rule *bucket.Rule, key func(*fiber
 // serve sets the rate limit headers, and calls the next handler if the request is allowed.
 func serve(c *fiber.Ctx, rule *bucket.Rule, d bucket.Decision) error {
 	if !d.Allowed {
-		c.Response().Header.Del("RateLimit") // a refusal describes only the limit that denied
+		c.Response().Header.Del("RateLimit") // drop what outer limits have set: a refusal describes only this limit
 	}
 	header := http.Header{}
 	httpmw.SetHeaders(header, rule, d)

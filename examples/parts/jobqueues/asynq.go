@@ -22,10 +22,11 @@ func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.
 // AsynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
 func AsynqConfig() asynq.Config {
 	return asynq.Config{
-		// In all replicas together, each busy account can hold about 200 workers: the calls that its
-		// rate allows in 10 s. Run more, or others wait.
+		// The tasks of one busy account can occupy about 200 workers in all replicas together, which is
+		// the number of calls that its rate allows in 10 s. Run more workers than the busy accounts
+		// occupy, or the tasks of other accounts have to wait.
 		Concurrency: 300,
-		IsFailure: func(err error) bool { // a postponed task uses no retry
+		IsFailure: func(err error) bool { // postponing a task doesn't count toward its MaxRetry
 			_, isPostponed := errors.AsType[*postponedError](err)
 			return !isPostponed
 		},
@@ -51,11 +52,13 @@ func (h *SyncHandler) ProcessTask(ctx context.Context, task *asynq.Task) error {
 		return fmt.Errorf("%w: %w", err, asynq.SkipRetry)
 	}
 	if isLastTry(ctx) {
-		// After its last try, asynq archives a task even if IsFailure says no. So run it now, even
-		// without a job's slot. With MaxRetry(0) that is every try, so allow tasks at least one retry.
+		// asynq archives a task whose last try returns any error, even a postponedError. So run the
+		// task now, without asking AdmitJob. With MaxRetry(0) every try is the last, and no task would
+		// ever be postponed, so allow tasks at least one retry.
 		return h.sync(ctx, args)
 	}
-	// This transport's Key returns the account. Without Key, pass the host name, in lower case and without the port.
+	// AdmitJob needs the key that the transport counts the calls by, which is the account here. If your
+	// transport has no Key function, pass the provider's host name, in lower case and without the port.
 	delay, err := h.node.AdmitJob(ctx, h.transport.Rule, args.Account, 1)
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ func newTransport(node bucket.Limiter) *outgoing.Transport {
 		Rule:    bucket.MustRule("provider", "20/second burst 1"),
 		Key:     func(r *http.Request) string { return r.Header.Get("Account") },
 		MaxWait: time.Hour,
-		Timeout: 20 * time.Second, // begins at the turn
+		Timeout: 20 * time.Second, // of a call, without the wait for its turn
 	}
 }
 
@@ -31,7 +31,7 @@ type SyncArgs struct {
 	URL     string // of the order
 }
 
-// syncer does such jobs.
+// syncer runs the jobs that SyncArgs describes.
 type syncer struct {
 	node      bucket.Limiter // a *cluster.Node
 	transport *outgoing.Transport
@@ -39,7 +39,7 @@ type syncer struct {
 
 // sync makes the three calls of a job.
 func (s *syncer) sync(ctx context.Context, args SyncArgs) error {
-	client := &http.Client{Transport: s.transport} // without a Timeout
+	client := &http.Client{Transport: s.transport} // a Timeout here would include the wait for a turn
 	for _, part := range []string{"/items", "/payments", "/shipments"} {
 		r, err := http.NewRequestWithContext(ctx, "GET", args.URL+part, nil)
 		if err != nil {

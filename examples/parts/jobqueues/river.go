@@ -20,13 +20,14 @@ type SyncWorker struct {
 }
 
 func (w *SyncWorker) Work(ctx context.Context, job *river.Job[SyncArgs]) error {
-	// This transport's Key returns the account. Without Key, pass the host name, in lower case and without the port.
+	// AdmitJob needs the key that the transport counts the calls by, which is the account here. If your
+	// transport has no Key function, pass the provider's host name, in lower case and without the port.
 	delay, err := w.node.AdmitJob(ctx, w.transport.Rule, job.Args.Account, 1)
 	if err != nil {
 		return err
 	}
 	if delay > 0 {
-		return river.JobSnooze(delay) // counts no attempt
+		return river.JobSnooze(delay) // River doesn't count a snooze as an attempt
 	}
 	return w.sync(ctx, job.Args)
 }
@@ -37,8 +38,9 @@ func RiverConfig(node bucket.Limiter) *river.Config {
 	river.AddWorker(workers, &SyncWorker{syncer: syncer{node, newTransport(node)}})
 	return &river.Config{
 		Workers: workers,
-		// In all replicas together, each busy account can hold about 200 workers: the calls that its
-		// rate allows in 10 s. Run more, or others wait.
+		// The jobs of one busy account can occupy about 200 workers in all replicas together, which is
+		// the number of calls that its rate allows in 10 s. Run more workers than the busy accounts
+		// occupy, or the jobs of other accounts have to wait.
 		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 300}},
 	}
 }

@@ -22,8 +22,9 @@ type SlotWorker struct {
 func NewSlotWorker(node bucket.Limiter) *SlotWorker {
 	transport := newTransport(node)
 	transport.Concurrent = bucket.MustRule("provider calls", "10 concurrent")
-	// Jobs need a rule with another name. Otherwise they would hold the slots that their calls wait for.
-	// If handlers share the provider's slots, give jobs one less.
+	// Running jobs are counted under a rule with another name. Under the calls' rule, ten jobs would hold
+	// all ten slots, and their own calls would wait forever. If HTTP handlers call the provider too, allow
+	// one job less than it has slots, so that a slot is left for the handlers.
 	jobSlots := bucket.MustRule("provider jobs", "10 concurrent")
 	return &SlotWorker{syncer: syncer{node, transport}, jobSlots: jobSlots}
 }
@@ -37,7 +38,8 @@ func (w *SlotWorker) Work(ctx context.Context, job *river.Job[SyncArgs]) error {
 		return river.JobSnooze(delay)
 	}
 
-	// Wait briefly, so that a slot finds a job as soon as it is free, but no job holds its worker for long.
+	// Wait for a slot for up to a second. A slot that becomes free is then taken at once, and a job that
+	// gets no slot soon frees its worker for the jobs of other accounts.
 	slotCtx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	release, _, err := w.node.AcquireWait(slotCtx, w.jobSlots, job.Args.Account)
