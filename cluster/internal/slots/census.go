@@ -13,13 +13,15 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// After a crash, each member sends its counts to the next owner along with its consent to the
-// claim. AskOnly replicas take no part in claims, so the new owner collects their counts in a
-// census, and grants no slot until the census ends. If it hands the partition over in the meantime,
-// the next owner repeats the census.
+// When an owner crashes, the next owner must learn which requests are running, or it would grant
+// their slots again. Each member that can own partitions sends its counts along with its consent to
+// the new owner's claim. AskOnly replicas take no part in claims, so the new owner asks each of
+// them for its counts. That is called a census, and the owner grants no slot until it ends. If the
+// owner hands the partition over in the meantime, the next owner repeats the census.
 
 // CensusTimeoutFactor is the timeout of a census call, as a multiple of Config.Timeout. The call
-// may have to connect to a slow replica first. A longer silence is treated as a network split.
+// may have to connect to a slow replica first. A replica that stays silent for longer is taken to
+// be cut off, and the census ends without its counts.
 const CensusTimeoutFactor = 4
 
 // censusBatchDelay is how long a census waits for more partitions to join its batch.
@@ -92,7 +94,7 @@ func (t *Table) endCensus(partitions []uint32) {
 
 func (t *Table) fetchCounts(id replica.Incarnation, request []byte) {
 	if counts, err := t.Call(id, CensusKind, request); err == nil {
-		_, _ = t.mergeCounts(counts) // the next renewal resends unreadable counts
+		_, _ = t.mergeCounts(counts) // unreadable counts are skipped; the replica resends its counts each second
 	}
 }
 

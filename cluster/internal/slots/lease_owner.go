@@ -12,24 +12,27 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// The owner sends each change of a lease on to the standby, and all leases of a partition to a new
-// standby. Like counts, leases travel with a transfer and with the consent to a claim. So after a
-// crash the next owner has the standby's copy, whoever it is.
+// The owner forwards each change of a lease to the partition's standby, and sends all leases of the partition
+// to a new standby. When a partition is handed over, its leases go with it. After a crash, every member sends
+// its leases along with its consent to the new owner's claim. So the new owner gets the standby's copy, even
+// if it wasn't the standby itself.
 
 const (
-	// placementInterval is how often a replica checks that its leases are where they belong. After
-	// a partition has moved, its leases may have no copy for that long.
+	// placementInterval is how often a replica checks whether a partition has a new standby that needs its
+	// leases, and whether it keeps leases that it no longer needs. After a partition has moved, its leases may
+	// have no copy for that long.
 	placementInterval = 100 * time.Millisecond
 	// copyRetryDelay is the pause after a failed call to a standby.
 	copyRetryDelay = time.Second
-	// strayTTL is how long a replica keeps leases that don't belong on it. It no longer hears of their
-	// ends, and would bring them back with its consent to a later claim.
+	// strayTTL is how long a replica keeps the leases of a partition for which it is no longer the owner or the
+	// standby. Nobody tells the replica when these stray leases end. If it kept them, it would send them to the
+	// next owner after a crash, and ended leases would take slots again.
 	strayTTL = 3 * time.Second
 	// endedTTL is the least time for which an ended lease is remembered, so that neither a late renewal
 	// nor a stray copy brings it back.
 	endedTTL = 10 * time.Second
-	// copyInterval is the least time between two batches for a standby. A change after a quiet time
-	// leaves at once.
+	// copyInterval is the least time between two batches for a standby. If no batch was sent in that time, a
+	// change is sent at once.
 	copyInterval = 100 * time.Millisecond
 	// expiryInterval is the least time between two searches for lapsed leases in the background.
 	expiryInterval = 10 * time.Millisecond
@@ -50,7 +53,8 @@ type leases struct {
 	lapsed      int64 // leases that have lapsed while this replica was their owner
 }
 
-// placement says where the leases of a partition are.
+// placement tracks the copying of one partition's leases: on the owner, which standby has them, and on other
+// replicas, when to drop them.
 type placement struct {
 	copiedTo   replica.Incarnation // the standby to which this owner has sent all leases, or 0
 	strayUntil clock.Instant       // when this replica drops the leases, or 0 if they belong here
@@ -78,8 +82,9 @@ func (t *Table) recordChanges(changes []lease, now clock.Instant) (allFit bool) 
 	return allFit
 }
 
-// revivalsAfterChange returns the Revivals for a change of a lease, which only the owner knows. t.mu is
-// held.
+// revivalsAfterChange returns the value of lease.Revivals for an incoming change. The replica that made the
+// change doesn't know whether the lease was reset, so the owner fills the field in. After a reset the value
+// is one higher, which makes the change supersede the reset. t.mu is held.
 func (t *Table) revivalsAfterChange(id leaseID) uint32 {
 	switch stored := t.leases.find(id); {
 	case stored == nil:
@@ -91,8 +96,8 @@ func (t *Table) revivalsAfterChange(id leaseID) uint32 {
 	}
 }
 
-// resetLeases ends the leases of a key until their next renewal. It keeps them as ended, so that no
-// copy brings them back. t.mu is held.
+// resetLeases ends the leases of a key until their next renewal. It marks them as ended instead of deleting
+// them, or merging an older copy would bring them back. t.mu is held.
 func (t *Table) resetLeases(d store.Digest, now clock.Instant) {
 	for _, l := range t.leases.runningLeases(d) {
 		l.Ended, l.ByReset = true, true
@@ -109,8 +114,9 @@ func (t *Table) mergeCopies(copies []lease, now clock.Instant) {
 	}
 }
 
-// mergeLease stores a state of a lease, unless the stored one supersedes it. It returns false if the
-// lease would begin to run, and its rule has no room. t.mu is held.
+// mergeLease stores a state of a lease, unless the stored one supersedes it. It returns false if the lease
+// would take a slot, but its rule already has as many leases as factor allows; see lease_room.go. t.mu is
+// held.
 func (t *Table) mergeLease(l lease, factor roomFactor, now clock.Instant) (fits bool) {
 	set := &t.leases.leaseSet
 	if l.Ended {
@@ -139,9 +145,11 @@ func (t *Table) mergeLease(l lease, factor roomFactor, now clock.Instant) (fits 
 	return true
 }
 
-// forgetEndAt returns until when the end of a lease is remembered. A replica that is cut off misses the
-// end, and can bring the lease back until it would have lapsed. Half of the room is kept for recent
-// ends, which those of long leases would otherwise crowd out. t.mu is held.
+// forgetEndAt returns the time until which an ended lease is remembered. A replica that is cut off misses the
+// end, and its copy could bring the lease back at any time until the lease would have lapsed. So the end is
+// remembered for that long, which can be an hour. But once MaxLeases/2 ends are stored, further ends are kept
+// only for endedTTL. Otherwise the ends of long leases would use up the room, and new ends couldn't be
+// remembered at all. t.mu is held.
 func (t *Table) forgetEndAt(l lease, now clock.Instant) clock.Instant {
 	if t.leases.ended.total >= t.MaxLeases/2 {
 		return now.Add(endedTTL)
@@ -157,8 +165,8 @@ func (t *Table) leasesOf(partition int) (all []lease) {
 	return all
 }
 
-// RunLeases lets leases lapse and keeps their copies in place, until ctx is done. It sleeps while the
-// table has no leases.
+// RunLeases removes lapsed leases, copies leases to new standbys, and drops the copies that this replica no
+// longer needs, until ctx is done. It sleeps while the table has no leases.
 func (t *Table) RunLeases(ctx context.Context) {
 	for idle.Wait(ctx, t.leases.wake) {
 		for pause := t.maintainLeases(); pause > 0 && idle.WaitAtMost(ctx, t.leases.wake, pause); {
@@ -167,7 +175,8 @@ func (t *Table) RunLeases(ctx context.Context) {
 	}
 }
 
-// maintainLeases returns the delay until it must run again, or 0 if no lease is left.
+// maintainLeases does one round of RunLeases. It returns the delay until the next round, or 0 if no lease is
+// left.
 func (t *Table) maintainLeases() (pause time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -250,8 +259,8 @@ func (t *Table) sendCopies(standby replica.Incarnation) {
 			t.sleep(copyInterval)
 			continue
 		}
-		// Pause first. Otherwise each change would put a whole partition into the outbox, for as long
-		// as the calls fail at once.
+		// Pause before forgetStandby, which makes the next change send all leases of its partition. While calls
+		// to the standby fail at once, every single change would otherwise do so.
 		t.sleep(copyRetryDelay)
 		t.forgetStandby(standby)
 	}

@@ -1,20 +1,24 @@
 package slots
 
-// A rule whose leases leak must not take the room of other rules. So a rule gets another lease only
-// while it has less than a factor times the room that is still free, as with the memory of buckets
-// (see store.memoryFactor). Running and ended leases each have a room of their own.
+// A replica has room for a bounded number of leases, and a rule whose leases leak must not use up
+// the room of the other rules. So a rule gets another lease only while its number of leases is less
+// than a factor times the free room, as with the memory of buckets (see store.memoryFactor). With
+// room for 300,000 leases and a factor of 0.5, a single rule stops at 100,000, which is half of the
+// 200,000 that are still free. Running and ended leases are counted separately, and each kind has
+// the whole room.
 
 // roomPerMaxLeases is the room of all rules together, as a multiple of Config.MaxLeases.
 const roomPerMaxLeases = 3
 
-// roomFactor is how many leases a rule may have for each free place.
+// roomFactor is the largest ratio of a rule's leases to the free room.
 type roomFactor float64
 
 const (
 	// newLeaseFactor lets one rule have Config.MaxLeases, and two rules 3/4 of that each.
 	newLeaseFactor roomFactor = 0.5
 	// copiedLeaseFactor applies to leases that an owner has accepted before. It lets one rule have
-	// twice as many, so that a full replica can still take over from another one.
+	// twice Config.MaxLeases, so that a replica that accepts no new leases can still take over the
+	// leases of another replica.
 	copiedLeaseFactor roomFactor = 2
 )
 

@@ -21,16 +21,18 @@ type lease struct {
 	Ended  bool
 	// ByReset says that a reset has ended the lease, and not its holder. A renewal then revives it.
 	ByReset bool
-	// Revivals counts those renewals. Without it, a late copy from before the reset would look like one.
+	// Revivals counts the renewals that have undone a reset. Without it, a delayed copy from before
+	// the reset would look like such a renewal, and revive the lease.
 	Revivals uint32
 }
 
 // isReleased reports whether the lease has ended for good.
 func (l lease) isReleased() bool { return l.Ended && !l.ByReset }
 
-// supersedes reports whether l replaces another state of the same lease. A release is final, a
-// reset holds until the next revival, and any other renewal only postpones the expiry. So messages
-// may arrive twice and in any order, and no two clocks need to agree.
+// supersedes reports whether l replaces another state of the same lease. A release beats every
+// other state. Next, the state with more Revivals wins, then a reset, and last the later expiry.
+// The winner doesn't depend on which state arrives first, so messages may arrive twice and in any
+// order.
 func (l lease) supersedes(other lease) bool {
 	switch {
 	case other.isReleased():
@@ -45,8 +47,8 @@ func (l lease) supersedes(other lease) bool {
 	return l.Ended || l.Expire > other.Expire
 }
 
-// leaseSet holds leases, and counts those that run under each key. No operation on one lease
-// depends on the number of its key's leases. The zero value is empty.
+// leaseSet holds leases, and counts those that run under each key. No operation on a single lease
+// scans the other leases of its key. The zero value is empty.
 type leaseSet struct {
 	partitions     [ring.Partitions]*leasesOfPartition // nil if empty, which frees the maps
 	byExpiry       leaseHeap
