@@ -14,9 +14,9 @@ type copyBuffers struct {
 }
 
 // Changes passes the buckets that changed since the last call to the callback each, as one copy per
-// partition. The copy is valid until the callback returns. A change is discarded unless wanted
-// returns true for it; isSaved says whether it concerns snapshots. wanted must be fast, because a
-// shard is locked.
+// partition. The copy is valid until the callback returns. Changes calls wanted for each changed bucket,
+// and discards the change if the result is false. isSaved says whether snapshots need the change. wanted
+// must be fast, because a shard is locked.
 func (s *Store) Changes(now clock.Instant, wanted func(partition int, isSaved bool) bool, each func(partition int, copy []byte)) {
 	c := &s.buffers
 	c.mu.Lock()

@@ -8,12 +8,16 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// A Decrease is an attempt to lower a usage under a rule: a refund, a lower settlement, a cancelled
-// turn or a reset. A large step of the wall clock counts as one too, and so do a change of the
-// limit that keeps tokens used for longer, and a retry that another owner may have charged.
+// A Decrease records an attempt to lower a usage under a rule: a refund, a lower settlement, a cancelled
+// turn or a reset.
 //
-// On one side of a split, such an attempt may be meant for tokens that only the other side has. A
-// sum would charge those tokens, so the rule gets none; see Raise.
+// After a split, the merge normally adds up the charges of both sides. But a refund on one side may be
+// meant for tokens that only the other side has charged. Adding up would charge the refunded tokens again.
+// So after a Decrease, the merge keeps the larger of the two usages for every key of the rule; see Raise.
+//
+// Other events after which a sum could be too high are recorded as a Decrease too: a large step of the wall
+// clock, a change of the limit that keeps tokens used for longer, an import of a quota, and a retry that
+// another owner may have charged.
 type Decrease struct {
 	Rule uint64 // a Digest.RuleTag, or anyRule
 	Time clock.Instant
@@ -23,17 +27,18 @@ type Decrease struct {
 type Decreases []Decrease
 
 const (
-	// anyRule stands for the rules whose Decrease didn't fit.
+	// anyRule marks a Decrease that counts for all rules. It replaces the oldest entries of a full list.
 	anyRule = 1 << 32
 	// maxDecreases bounds the length of Decreases.
 	maxDecreases = 16
-	// decreaseInterval is how much older than the last attempt a Decrease may be. So a rule that
-	// refunds all the time rarely changes the Decreases, and copies rarely carry them.
+	// decreaseInterval is the time after a rule's Decrease in which further attempts aren't recorded.
+	// Instead, hasSince assumes that there were some. Otherwise a rule that refunds all the time would
+	// change the Decreases with each refund, and each change would be sent to the standby.
 	decreaseInterval = 10 * time.Second
 )
 
-// with returns the Decreases after an attempt. If there is no room, the oldest attempts count for
-// all rules.
+// with returns the Decreases after an attempt. If the list gets too long, its two oldest entries are
+// replaced by one for anyRule.
 func (l Decreases) with(attempt Decrease) Decreases {
 	isSameRule := func(known Decrease) bool { return known.Rule == attempt.Rule }
 	if i := slices.IndexFunc(l, isSameRule); i >= 0 && attempt.Time <= l[i].Time {

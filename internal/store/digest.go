@@ -24,9 +24,10 @@ func (d Digest) RuleTag() uint32 { return uint32(d.Lo >> 32) }
 // Key is the secret key for digests. All replicas of a cluster derive equal Keys.
 type Key [16]byte
 
-// Digest hashes a key under a rule. The result has 96 bits of SipHash-2-4 (Aumasson and Bernstein
-// 2012), and a 32-bit tag that identifies the rule. SipHash is keyed with k XOR rule. That allows
-// no related-key attack, because rule comes from the SHA-256 of the rule's name.
+// Digest hashes a key under a rule. rule is the first 128 bits of the SHA-256 of the rule's name. The
+// result has 96 bits of SipHash-2-4 (Aumasson and Bernstein 2012), and a 32-bit tag that identifies the
+// rule. SipHash is keyed with k XOR rule. A related-key attack would need to choose the difference between
+// two such keys, which SHA-256 prevents.
 func (k *Key) Digest(rule *[2]uint64, key string) Digest {
 	bytes := unsafe.Slice(unsafe.StringData(key), len(key)) // avoids copying the key
 	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(k[:8])^rule[0], binary.LittleEndian.Uint64(k[8:])^rule[1], bytes)

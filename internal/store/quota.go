@@ -6,8 +6,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/limit"
 )
 
-// QuotaUsage is the answer to a Quota. It travels in fields of a Verdict that have other meanings,
-// which only this file knows.
+// QuotaUsage is the answer to a Quota request. It is packed into fields of a Verdict that otherwise have
+// other meanings, so only this file may read or write those fields.
 type QuotaUsage struct {
 	Period    limit.Period // the current one
 	Used      int64        // the tokens that count in Period, if that contains the AsOf of an import
@@ -20,7 +20,7 @@ type QuotaUsage struct {
 // for it.
 func (s *Store) quota(sh *shard, k keyBuckets, r *Request, t limit.Time) Verdict {
 	b := &k.limits[0]
-	if !b.part.IsQuota() { // only a faulty replica asks that
+	if !b.part.IsQuota() { // a correct replica asks only about calendar limits
 		return UnknownUsage()
 	}
 	if k.isShared {

@@ -13,8 +13,9 @@ import (
 // Shards is the number of shards in a Store. Partition p is in shard p % Shards.
 const Shards = shardCount
 
-// journal lists the buckets of an owned partition that changed since its last whole snapshot, so
-// that the next snapshot can write only those. The zero journal means that the changes are unknown.
+// journal lists the buckets of an owned partition that changed since its last whole snapshot, so that the
+// next snapshot can write only those. The zero journal means that the changes are unknown, so that the next
+// snapshot must be whole.
 type journal struct {
 	since clock.Instant
 	ids   BucketSet
@@ -78,7 +79,8 @@ func (s *Store) CopyUnsaved(partition int, now clock.Instant) (changes []byte, a
 	for id := range j.ids {
 		e := sh.find(id)
 		if e != nil && !s.specOf(e).isSaved {
-			// Snapshots omit the bucket's new limit, so write the bucket as full.
+			// The bucket has moved to a limit that snapshots omit. Write it as full, which removes its old
+			// state from the snapshot.
 			e = nil
 		}
 		w.add(s, sh, id, e, int64(now))

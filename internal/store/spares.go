@@ -24,8 +24,8 @@ type spare[T any] struct {
 
 func (s *Store) spareBytes() int64 { return s.retired.bytes.Load() + s.tallies.bytes.Load() }
 
-// evictSpares drops spares until the store is within Config.MaxBytes. Tallies go first, since a
-// retired copy may be the last one of its partition.
+// evictSpares drops spares until the store is within Config.MaxBytes. Tallies go first, because a retired
+// copy may be the only copy of its partition that is left.
 func (s *Store) evictSpares() {
 	isOverfull := func() bool { return s.bytes() > s.maxBytes }
 	if s.maxBytes > 0 && s.spareBytes() > 0 && isOverfull() {

@@ -21,8 +21,9 @@ func (sh *shard) countDebt(limits []bucket, t limit.Time) {
 	sh.counts.debtTokens += most
 }
 
-// countOverflow counts an operation whose key lacks room, if that lack decides a request. A Peek
-// counts only if it is denied for that reason: then no charge follows that could count instead.
+// countOverflow counts an operation on a key that lacks memory. A Take or a Settle always counts. A Peek
+// counts only if a shared bucket denies it. After an allowed Peek, the request is counted when it is
+// charged.
 func (sh *shard) countOverflow(op Op, reason Reason) {
 	isCharge := op == Take || op == Settle
 	if isCharge || reason == BySharedBucket {
@@ -34,9 +35,9 @@ func (sh *shard) countOverflow(op Op, reason Reason) {
 type Stats struct {
 	Buckets  int   // stored buckets, including full ones that await the next sweep
 	Shared   int   // how many of Buckets are shared; they remain after the memory has room again
-	Bytes    int   // memory of the buckets, their limits, the receipts, the lines, the retired copies and the Tallies
+	Bytes    int   // memory of the buckets, their limits, receipts, wait queues, retired copies and Tallies
 	MaxBytes int   // Config.MaxBytes
-	Waiting  int64 // callers with a place in a line
+	Waiting  int64 // callers with a place in a wait queue
 	Overflow int64 // requests that were decided by shared buckets, or whose log had no room to grow
 	Owed     int64 // tokens that were charged although the bucket lacked them
 	Forgiven int64 // tokens admitted without the owner that ChargeLate waived

@@ -14,9 +14,9 @@ type DatedCopy struct {
 	Made    clock.Instant
 }
 
-// Minus returns a copy, made now, of the tokens that were charged between the copy base and the
-// later copy c. If part of either is unreadable, the result is empty: a bucket that is missing from
-// the base would count as new.
+// Minus returns a copy, made now, of the tokens that were charged between the copy base and the later copy
+// c. If part of either copy is unreadable, the result is empty. Otherwise all tokens of a bucket that is
+// missing from the base would count as new charges.
 func (s *Store) Minus(partition int, c, base DatedCopy, now clock.Instant) []byte {
 	buckets, isWhole := s.decodeBuckets(partition, c)
 	bases, hasWholeBase := s.decodeBuckets(partition, base)
@@ -49,8 +49,9 @@ func (s *Store) Plus(partition int, a, b DatedCopy, now clock.Instant) []byte {
 	return w.b
 }
 
-// Raise raises each stored bucket to its usage in sum, a result of Plus. It leaves out the rules
-// with a Decrease since the given time. Like Merge, it bypasses Changes.
+// Raise raises each stored bucket to its usage in sum, a result of Plus. It skips the rules with a Decrease
+// since the given time, because their sum may be too high. As after Merge, Changes doesn't report the
+// raised buckets.
 func (s *Store) Raise(partition int, sum []byte, since, now clock.Instant) {
 	// The only possible error is that a log has no room to grow, and Stats counts that.
 	_ = s.applyCopy(partition, sum, now, now, func(sh *shard, records []record) {
@@ -66,9 +67,11 @@ func (s *Store) Raise(partition int, sum []byte, since, now clock.Instant) {
 	})
 }
 
-// Rebase prepares the copy c for Merge, so that it doesn't undo the refunds and resets that the
-// store has made since the copy base. Where those have taken a bucket below its base, the result
-// has the stored usage plus what c has beyond the base. It has all other buckets as c has them.
+// Rebase prepares the copy c for Merge. Merge keeps the larger usage, which would undo the refunds and
+// resets that this store has made since the copy base. So where a stored bucket has fallen below its base,
+// the result has the stored usage plus what c has beyond the base. For example, the base has 100 tokens
+// used, refunds have left 20 in the store, and c has 130: the result has 50. All other buckets of c are
+// unchanged, and so are those of rules without a Decrease since the given time.
 func (s *Store) Rebase(partition int, c, base DatedCopy, since, now clock.Instant) DatedCopy {
 	bases, hasWholeBase := s.decodeBuckets(partition, base)
 	if !hasWholeBase {
@@ -92,7 +95,8 @@ func (s *Store) Rebase(partition int, c, base DatedCopy, since, now clock.Instan
 	return DatedCopy{w.b, now}
 }
 
-// rebase returns onto with the tokens that b has beyond base, or b if those are unknown.
+// rebase adds the tokens that b has beyond base to the bucket onto. If b and base can't be subtracted, it
+// returns b.
 func rebase(b, base, onto limit.Bucket, t limit.Time) limit.Bucket {
 	beyond, ok := b.Minus(base, t)
 	if !ok {

@@ -20,8 +20,9 @@ type Tallies struct {
 // IsEmpty reports whether the Tallies have no buckets.
 func (t Tallies) IsEmpty() bool { return len(t.Base)+len(t.Branch)+len(t.Trunk) == 0 }
 
-// KeepTallies keeps the Tallies of a partition for TalliesTTL after they were made, or until buckets
-// need their memory. It replaces earlier ones, which empty Tallies only remove.
+// KeepTallies keeps the Tallies of a partition for TalliesTTL after they were made, or until buckets need
+// their memory. They replace the partition's earlier Tallies. If t is empty, KeepTallies only removes
+// those.
 func (s *Store) KeepTallies(partition int, t Tallies) {
 	if t.IsEmpty() {
 		s.tallies.drop(partition)

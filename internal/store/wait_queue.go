@@ -2,21 +2,21 @@ package store
 
 import "cmp"
 
-// A line holds the callers that wait for one key, in the order of their positions. waiting.go says
-// what it does to a request.
+// A waitQueue holds the callers that wait for one key, in the order of their positions. waiting.go says how
+// the queue affects a request.
 //
-// Callers come back at any position, and each needs the sum of the tokens ahead of it. So the line is a
-// treap whose nodes keep the totals of their subtrees, and each operation takes O(log n) time (Seidel and
-// Aragon, Randomized Search Trees, 1996).
+// A caller at any position may ask again, and the answer depends on the sum of the tokens that the callers
+// ahead of it wait for. So the queue is a treap whose nodes keep the totals of their subtrees, and each
+// operation takes O(log n) time (Seidel and Aragon, Randomized Search Trees, 1996).
 type waitQueue struct {
 	root        *place
 	bySerial    map[uint64]*place
-	lastArrival int64 // of any caller so far
+	lastArrival int64 // the latest position.arrived that the queue has seen
 }
 
-// A position orders the callers of a line.
+// A position orders the callers of a wait queue: by priority class, and within a class by arrival.
 type position struct {
-	class   uint64 // 0 unless the caller has a low priority; see priorityClassOf
+	class   uint64 // the priority class; see priorityClassOf
 	arrived int64
 	serial  uint64 // random; breaks a tie
 }
@@ -25,7 +25,7 @@ func (p position) compare(q position) int {
 	return cmp.Or(cmp.Compare(p.class, q.class), cmp.Compare(p.arrived, q.arrived), cmp.Compare(p.serial, q.serial))
 }
 
-// A place is one caller in line.
+// A place is one caller in a wait queue, and a node of the treap.
 type place struct {
 	position
 	tokens  int64
@@ -37,7 +37,7 @@ type place struct {
 	nextToExpire *place // the place of the subtree that expires first
 }
 
-// total counts some places.
+// total is a number of waiting callers, and the sum of the tokens that they wait for.
 type total struct{ callers, tokens int64 }
 
 // has reports whether a place has the serial. q may be nil.
@@ -59,14 +59,14 @@ func (q *waitQueue) remove(serial uint64) {
 	}
 }
 
-// removeExpired removes the places of callers that haven't come back.
+// removeExpired removes the places of callers that haven't asked again in time.
 func (q *waitQueue) removeExpired(now int64) {
 	for q.root != nil && q.root.nextToExpire.expires <= now {
 		q.remove(q.root.nextToExpire.serial)
 	}
 }
 
-// before returns the total of the places before a position. A nil line has none.
+// before returns the total of the places before a position. q may be nil.
 func (q *waitQueue) before(at position) (sum total) {
 	if q == nil {
 		return sum
@@ -83,8 +83,10 @@ func (q *waitQueue) before(at position) (sum total) {
 	return sum
 }
 
-// callerAfter returns the place of the caller that waits for the next token after the given number, and
-// the tokens of all callers before it. The place is nil if the whole line needs no more.
+// callerAfter returns the first caller that the given number of tokens can't serve, if they are handed out
+// in the order of the queue, and the tokens that all earlier callers need. If three callers wait for 5
+// tokens each, callerAfter(7) returns the second caller and 5. The place is nil if the tokens serve
+// everybody.
 func (q *waitQueue) callerAfter(tokens int64) (p *place, before int64) {
 	for p = q.root; p != nil; {
 		switch start := before + p.left.total().tokens; {
@@ -107,7 +109,7 @@ func (p *place) total() total {
 	return p.subtree
 }
 
-// recount updates what p knows about its subtree, and returns p.
+// recount recomputes p.subtree and p.nextToExpire from the children of p, and returns p.
 func (p *place) recount() *place {
 	p.subtree, p.nextToExpire = total{1, p.tokens}, p
 	for _, child := range [...]*place{p.left, p.right} {
@@ -136,8 +138,8 @@ func (p *place) split(at position) (before, rest *place) {
 	return before, p.recount()
 }
 
-// join joins two subtrees. All places of a must come before those of b. The random serials serve as the
-// priorities that keep the tree balanced.
+// join joins two subtrees. All places of a must come before those of b. A treap needs a random heap
+// priority in each node to stay balanced, and the serials serve as those.
 func join(a, b *place) *place {
 	switch {
 	case a == nil || b == nil:
@@ -150,7 +152,7 @@ func join(a, b *place) *place {
 	return b.recount()
 }
 
-// without returns a subtree without one of its places.
+// without removes the place gone from the subtree p, which must contain it, and returns the new root.
 func (p *place) without(gone *place) *place {
 	switch {
 	case p == gone:
