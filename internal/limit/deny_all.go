@@ -2,9 +2,9 @@ package limit
 
 import "math"
 
-// denyAll is the algorithm of a limit with a Count of 0. The store also denies all requests under a
-// Concurrent limit. denyAll has no state: after Count changes to 0, a Bucket stays under its former
-// limit.
+// denyAll is the algorithm of a limit with a Count of 0. It also stands in for a Concurrent limit,
+// which the store doesn't count. denyAll has no state: after Count changes to 0, a Bucket stays under
+// its former limit.
 type denyAll struct{}
 
 func (denyAll) TimeUntilUsage(State, int64, Time) int64  { return math.MaxInt64 }

@@ -22,9 +22,11 @@ func (p *Part) IsQuota() bool { return p.Spec.Calendar && p.Spec.Count > 0 }
 
 // AsQuota returns the bucket under a calendar limit, with at least the given usage. p must be a quota.
 //
-// A bucket that is such already stays under its own limit, which decides what carries over. A key
-// has used 1,300 of 1,000, and upgrades: unless a request converts the bucket, 300 count in the next
-// period. Any other bucket is converted to p, with a count that leaves no debt.
+// A bucket that is under a calendar limit and has that usage already is returned unchanged, because its
+// own count decides what carries over. For example, a key has used 1,300 of 1,000, and then gets a
+// larger quota: 300 still count in the next period, unless a request converts the bucket first. Any
+// other bucket is converted to p. If the usage exceeds the count of p, the bucket gets a count that is
+// as large, so that nothing carries over.
 func (b Bucket) AsQuota(p *Part, atLeast int64, t Time) Bucket {
 	used := b.Used(t)
 	if used > 0 && used >= atLeast && b.Part.IsQuota() {
@@ -56,7 +58,8 @@ func (b Bucket) CurrentPeriod(p *Part, t Time) (_ Period, used int64) {
 	}
 	window := b.Part.Algorithm.(*fixedWindow)
 	used, end := window.current(b.State, t)
-	// The clock of a former owner may have opened the window, so its end is only near a boundary.
+	// A former owner with a slightly different clock may have opened the window, so the window's end
+	// may lie just beyond a boundary of the calendar. Its middle certainly lies in the right period.
 	middle := time.Unix(0, t.Wall+end-t.Now-window.Per/2)
 	return b.Part.PeriodAt(middle), min(used, window.Count)
 }

@@ -20,11 +20,13 @@ func (p *Part) Realign(s State, step int64, t Time) State {
 	used, end := f.current(s, t)
 	offset := end - (t.Now + f.timeLeft(t))
 	if max(offset, -offset) < min(maxClockSkew, max(step, -step)/2) {
-		// The window is aligned already. The bucket came from a replica whose clock was right, or
-		// was corrected first.
+		// The window already ends where the new clock says. The bucket came from a replica whose clock
+		// was right, or whose clock was corrected before ours.
 		return s
 	}
-	// Cap the window's end: a clock that was far ahead must not lock the key out until that date.
+	// Let the window end no later than the current one on the new clock. If the clock was a year ahead,
+	// the key would otherwise be locked out for a year. But if the new clock is just before a boundary,
+	// keep the window after that boundary, or its tokens would come back twice.
 	grace := min(maxStepBack, f.Per/2)
 	soon := Time{Now: t.Now + grace, Wall: t.Wall + grace}
 	return f.state(used, min(end-step, soon.Now+f.timeLeft(soon)), t)

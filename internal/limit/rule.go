@@ -71,8 +71,9 @@ func NewRule(parts []Part, penalties int) (*Rule, error) {
 	return r, nil
 }
 
-// AllowsDebt reports whether a charge may exceed the tokens of every limit. A sliding log has no
-// room for such a charge. Penalties don't matter, because a charge doesn't reach them.
+// AllowsDebt reports whether every limit of the rule can be charged more tokens than it has. A sliding
+// log can't, because it has no room for them. Penalties are ignored, because a request's cost isn't
+// charged to them.
 func (r *Rule) AllowsDebt() bool {
 	return !slices.ContainsFunc(r.Parts[:len(r.Parts)-r.Penalties], func(p Part) bool { return p.KeepsLog() })
 }

@@ -60,9 +60,9 @@ func (r *Rule) DecodeStates(b []byte, now int64) (states []State, err error) {
 
 // maxEncodingDelay is how long a sender may stall between reading its clock and encoding a state.
 //
-// A starved owner reads its clock, and stalls for 3 s before it copies a log. Meanwhile requests
-// charge that log. Times travel as offsets from the reading, so the standby finds those charges 3 s
-// in its future.
+// For example, an owner that is short of CPU reads its clock, and stalls for 3 s before it copies a
+// log. Meanwhile requests charge that log. Times are encoded as offsets from the clock reading, so the
+// standby finds those charges 3 s in its future, and must still accept the log.
 const maxEncodingDelay = int64(time.Minute)
 
 // IsValidState reports whether the algorithm could have produced the state. Other states could make
@@ -77,7 +77,8 @@ func (p *Part) IsValidState(s State, now int64) bool {
 	}
 	first, last := log[0], log[len(log)-1]
 	maxAhead := max(per, maxEncodingDelay)
-	// AddLate can mix times that are ahead with times that are almost a period old.
+	// A log can span more than a period, because AddLate can merge times that lie in the future with
+	// times that are almost a period old.
 	maxSpan := maxAhead + per
 	return last <= now+maxAhead && first >= last-maxSpan && last+per == s.FullAt
 }

@@ -11,9 +11,9 @@ type summable interface {
 	plus(s, other State, t Time) State
 }
 
-// summable returns the bucket's algorithm if its usage can be added up. That of a leaky bucket
-// can't: in a longer queue no caller's turn would be the last, so a cancelled turn would stay
-// charged.
+// summable returns the bucket's algorithm if its usage can be added up. The usage of a leaky bucket
+// can't. A cancelled turn is refunded only if it is the last in the bucket's queue, and after adding
+// the other side's tokens to the queue, no caller's turn would be the last.
 func (b Bucket) summable() (_ summable, ok bool) {
 	algorithm, ok := b.Part.Algorithm.(summable)
 	return algorithm, ok && !b.Part.DelaysRequests()
@@ -61,8 +61,8 @@ func (b Bucket) Plus(other Bucket, t Time) Bucket {
 // their transit between replicas or by a step of the wall clock.
 func (s Spec) maxShift() int64 { return s.Per / 100 }
 
-// minus subtracts times, not rounded tokens, or a bucket that nobody has charged could gain a
-// token.
+// minus subtracts the times until the buckets are full, and not their usages. Usages are rounded to
+// whole tokens, so two copies of a bucket that nobody has charged could differ by a token.
 func (g *gcra) minus(s, base State, t Time) State {
 	beyond := g.sub(timeToFull(s, t.Now), timeToFull(base, t.Now))
 	if beyond.nanos <= 0 {
@@ -79,15 +79,17 @@ func (g *gcra) plus(s, other State, t Time) State {
 	return g.state(sum, t.Now)
 }
 
-// minus reads the base early in the current window. At t, a shifted copy of that window may have
-// ended already, and its tokens would seem new.
+// minus subtracts the usage that base has early in the current window of s, and not at t. The two
+// copies may be shifted against each other, so at t the same window may have ended in base. Nothing
+// would be subtracted then, and the old tokens would count as new charges.
 func (f *fixedWindow) minus(s, base State, t Time) State {
 	used, end := f.current(s, t)
 	early := min(t.Now, f.endAfter(end, -1, t)+f.maxShift())
 	return f.state(used-f.Used(base, Time{Now: early, Wall: t.Wall + early - t.Now}), end, t)
 }
 
-// plus keeps the window that ends first, which a single replica would have opened.
+// plus keeps the window that ends first. That window began with the first request on either side, so it
+// is the one that a cluster without a split would have opened.
 func (f *fixedWindow) plus(s, other State, t Time) State {
 	used, end := f.current(s, t)
 	added, otherEnd := f.current(other, t)
@@ -97,10 +99,12 @@ func (f *fixedWindow) plus(s, other State, t Time) State {
 	return f.state(used+min(added, f.Burst-used), min(end, otherEnd), t)
 }
 
-// minus reads the base early in the current window, like that of a fixed window.
+// minus subtracts the tokens that base has early in the current window of s, for the reason given at
+// fixedWindow.minus.
 func (w *slidingWindow) minus(s, base State, t Time) State {
 	p := w.windowsAt(s, t)
-	// Don't call windowsAt, which drops a previous window once it weighs less than a token.
+	// Read base without windowsAt. That would treat base as empty once its previous window weighs less
+	// than a token, although s may still hold the tokens of that window.
 	shared := windowPair{previous: int64(base.Before), current: int64(base.Detail)}
 	begin := base.FullAt - w.elapsedAtUsage(shared, 0)
 	shared.elapsed = max(0, t.Now-p.elapsed+w.maxShift()-begin)
@@ -109,7 +113,8 @@ func (w *slidingWindow) minus(s, base State, t Time) State {
 	return w.state(p, t)
 }
 
-// plus keeps the windows that began first, in which no token stays longer than in its own.
+// plus keeps the window boundaries of the side whose current window began first. Its windows also end
+// first, so no token comes back later than it would have on its own side.
 func (w *slidingWindow) plus(s, other State, t Time) State {
 	sum, added := w.windowsAt(s, t), w.windowsAt(other, t)
 	sum.elapsed = max(sum.elapsed, added.elapsed)
@@ -119,8 +124,9 @@ func (w *slidingWindow) plus(s, other State, t Time) State {
 	return w.state(sum, t)
 }
 
-// minus leaves out one token for each token of the base. Those aren't always the oldest, because a
-// late report adds tokens at their own times.
+// minus removes one token from s for each token of base, matching them by their times. The tokens of
+// base aren't always the oldest in s, because AddLate inserts tokens at the times when they were
+// admitted.
 func (l *slidingLog) minus(s, base State, t Time) State {
 	log := l.unexpired(s, t)
 	shared := l.unexpired(base, Time{Now: t.Now - l.maxShift()})

@@ -7,11 +7,12 @@ import (
 
 // This file tells a caller that waits when its turn will come.
 
-// WaitBehind returns the nanoseconds until a request for n tokens can leave under p, if others take the
-// queued tokens first. That is a lower bound, because their costs may not fill the windows.
+// WaitBehind returns the nanoseconds until a request for n tokens can go ahead under p, if other
+// callers first take queued tokens. The result is a lower bound, because it assumes that they use every
+// token of each window. Callers with a cost of 3 use only 9 tokens of a window of 10.
 func (b Bucket) WaitBehind(p *Part, queued, n int64, t Time) int64 {
 	if p.DelaysRequests() && p.canHold(n) {
-		n = p.Spec.Burst - p.Reserved // it leaves when the queue is empty
+		n = p.Spec.Burst - p.Reserved // a request leaves a leaky bucket once all earlier tokens have drained
 	}
 	return b.WaitForRoom(p, queued, n, t)
 }
@@ -27,23 +28,27 @@ func (b Bucket) WaitForRoom(p *Part, queued, n int64, t Time) int64 {
 	if !b.Part.KeepsLog() {
 		return b.Part.TimeUntilUsage(b.Charge(queued, t).State, most, t)
 	}
-	// A log can't hold the queued tokens. Under a backlog, each of its tokens is taken again when it comes
-	// back, so each further Count of them adds a period.
+	// A log can't have a debt, so the queued tokens can't be charged to it. But while callers wait,
+	// each token is taken again as soon as it comes back, so the log's pattern repeats in each period.
+	// Each further Count of queued tokens therefore adds one period to the wait.
 	spec := b.Part.Spec
 	periods := max(0, queued-most+spec.Count-1) / spec.Count
 	inLastPeriod := b.Part.TimeUntilUsage(b.State, most-queued+periods*spec.Count, t)
 	return min(periods, maxRefillNanos/spec.Per)*spec.Per + inLastPeriod
 }
 
-// TimeLeftInWindow returns for how many nanoseconds a request can be charged now, and still leave in the
-// window that pays for it. That is 0 for a log, and math.MaxInt64 for a limit without windows. b.Part
-// must not be nil.
+// TimeLeftInWindow returns the nanoseconds until the current window ends. A request that is charged now
+// must go ahead within that time, or it would count in one window and run in the next. The result is 0
+// for a sliding log and for a window that hasn't begun, and math.MaxInt64 for a token or leaky bucket.
+// b.Part must not be nil.
 func (b Bucket) TimeLeftInWindow(t Time) int64 {
 	if b.Part.RefillsSteadily() {
 		return math.MaxInt64
 	}
 	if b.IsFull(t.Now) && !b.Part.Spec.FollowsWallClock() {
-		return 0 // the charge would begin our window now, but the provider's begins when the request arrives
+		// The charge would begin the window now. But if the rule mirrors a provider's limit, the provider's
+		// window begins only when the delayed request arrives, and would end later than ours.
+		return 0
 	}
 	switch a := b.Part.Algorithm.(type) {
 	case *fixedWindow:
