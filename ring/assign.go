@@ -11,31 +11,33 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// The parameters of the algorithm. Replicas with different parameters have different tables, so a
-// test pins the table.
+// The parameters of the algorithm. Replicas with different parameters would disagree about the owners
+// during a deploy, so a test fails if the table changes.
 const (
-	// pointsPerMember is the number of points on the circle. With 20 points a join moves about the
-	// smallest possible number of partitions for up to 50 members, and 1.3 times that for 100. More
-	// points would make Build much slower.
+	// pointsPerMember is the number of points that each member has on the hash circle. With 20 points,
+	// a join moves about the smallest possible number of partitions for up to 50 members, and 1.3 times
+	// that for 100. More points would make Build much slower.
 	pointsPerMember = 20
 
-	// maxLoad is the largest share of a member, divided by the mean. With a tighter bound a join
-	// would move more partitions between the other members.
+	// maxLoad bounds the partitions of one member, as a multiple of the mean. With a tighter bound, a
+	// join would move more partitions between the other members.
 	maxLoad = 1.25
 )
 
-// hasher places members and partitions on the circle. The hash needs no key, because strangers
-// choose neither names nor partitions.
+// hasher places members and partitions on the circle. The hash needs no secret key, because clients can
+// choose neither the names of members nor the numbers of partitions.
 type hasher struct{}
 
 func (hasher) Sum64(b []byte) uint64 { return xxhash.Sum64(b) }
 
-// pointKey returns the bytes that are hashed to position a member's nth point. It matches the
-// library's default, which could change when a user upgrades the library.
+// pointKey returns the bytes that are hashed to position a member's nth point. It equals the default of
+// package consistent. It is spelled out because a user may upgrade that package, and replicas with
+// different defaults would disagree about the owners.
 func pointKey(name string, n int) []byte { return []byte(strconv.Itoa(n) + ":" + name) }
 
-// A Builder builds successive tables. It reuses the library's hash circle, because building a new
-// circle takes quadratic time. The zero Builder is ready for use. It isn't safe for concurrent use.
+// A Builder builds successive tables. It reuses the hash circle of package consistent, because building
+// a new circle takes time quadratic in the number of members. The zero Builder is ready for use. It
+// isn't safe for concurrent use.
 type Builder struct {
 	circle *consistent.Consistent // nil before the first Build
 	placed []string               // the members currently on the circle
@@ -43,9 +45,9 @@ type Builder struct {
 
 // assign returns the index of the owner of each partition. The members are sorted.
 //
-// The library panics if no member has room for a partition. That can't happen as long as all
-// members together have room for all partitions. Still, assign returns an error instead, because a
-// panic would end the user's process.
+// Package consistent panics if no member has room for a partition. That can't happen as long as all
+// members together have room for all partitions. Still, assign turns a panic into an error, because it
+// would end the user's process.
 func (b *Builder) assign(members []string, load float64) (owners [Partitions]uint16, err error) {
 	defer func() {
 		if r := recover(); r != nil {

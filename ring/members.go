@@ -13,7 +13,7 @@ const MaxMembers = 500
 // ErrMembers is wrapped by every error from [Builder.Build]. Retrying with the same names fails again.
 var ErrMembers = errors.New("ring: no table for these members")
 
-// member is the name of a member, as the library wants it.
+// member is the name of a member, as a type that package consistent accepts.
 type member string
 
 // String implements consistent.Member.

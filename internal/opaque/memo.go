@@ -6,8 +6,9 @@ import "sync/atomic"
 // node.
 const maxMemos = 8
 
-// Memo caches values that other packages derive from a rule. The values live as long as the rule,
-// so any number of rules needs neither a cache nor a lock. The zero Memo is empty.
+// Memo caches values that other packages derive from a rule. Each rule has its own Memo, so the values
+// are freed with the rule, and those packages need no map of rules, with its lock and its eviction. The
+// zero Memo is empty.
 type Memo struct{ values atomic.Pointer[[]memoValue] }
 
 type memoValue struct{ owner, value any }

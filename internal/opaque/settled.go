@@ -5,16 +5,17 @@ package opaque
 type Settled struct {
 	serial      uint64
 	tokens      int64  // what the latest settlement left charged
-	settlements uint32 // ReceiptData.Settlements of the only receipt that is unused
+	settlements uint32 // ReceiptData.Settlements of the charge's latest receipt, the only unused one
 }
 
-// Record records that the receipt r is settled for the given tokens. It replaces what s knows of
-// another charge.
+// Record records that the receipt r is settled for the given tokens. If s holds another charge, that
+// charge is forgotten.
 //
-// A receipt that was used before may only raise the charge. A deferred Refund must not undo a
-// Settle, but a stream that settles its running total with its first receipt must pay in full. For
-// such a receipt, Record updates r to the latest charge, so that only the difference is charged. If
-// tokens doesn't exceed that charge, ok is false, and nothing is recorded.
+// A receipt that was used before may only raise the charge. It must not lower the charge, or a deferred
+// Refund would undo a Settle. It must be able to raise the charge, because a streaming handler may
+// settle its running total again and again with its first receipt. For a used receipt, Record updates r
+// to the latest charge, so that only the difference is charged. If tokens doesn't exceed that charge,
+// ok is false, and nothing is recorded.
 func (s *Settled) Record(r *ReceiptData, tokens int64) (ok bool) {
 	if s.HasUsed(r) {
 		if tokens <= s.tokens {

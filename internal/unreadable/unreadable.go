@@ -27,7 +27,8 @@ type Items struct {
 // One returns the error for a single item.
 func One(cause error) error { return Items{1, cause} }
 
-// Add adds one item with this cause, or all items if cause is of type Items. It ignores nil.
+// Add counts one skipped item with this cause. If cause is itself of type Items, Add counts all of its
+// items. A nil cause is ignored.
 func (i *Items) Add(cause error) {
 	if cause == nil {
 		return

@@ -20,7 +20,8 @@ import (
 	"math"
 )
 
-// Codec writes or reads fields. After an error, all further fields stay as they are.
+// Codec writes or reads fields. Once Err is set, further reads consume nothing, so a caller needs to
+// check Err only after the last field.
 type Codec struct {
 	B       []byte // the bytes written so far, or left to read
 	Reading bool
