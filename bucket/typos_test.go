@@ -17,8 +17,8 @@ const (
 	digits    = "in digits alone"
 )
 
-// slips maps the text of a rule, as a hurried user types it, to the cause that its error names.
-var slips = map[string]string{
+// typos maps the text of a rule, as a hurried user types it, to the cause that its error names.
+var typos = map[string]string{
 	"5/minute quota = 1000/month calendar":            semicolon,
 	"5/minute\nquota = 1000/month calendar":           semicolon,
 	"5/minute\u00a0quota=1000/month calendar":         semicolon,
@@ -70,8 +70,8 @@ var slips = map[string]string{
 	"100 requests per minute":     digits,
 }
 
-func TestSlipsNameTheirCause(t *testing.T) {
-	for text, cause := range slips {
+func TestTyposNameTheirCause(t *testing.T) {
+	for text, cause := range typos {
 		if r, err := bucket.ParseRule("api", text); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("ParseRule(%q) = %v, %v; want an error with %q", text, r, err, cause)
 		}
@@ -88,7 +88,7 @@ func parseFlag(value flag.Value, text string) error {
 	return flags.Parse([]string{"-flag", text})
 }
 
-func TestSlipsInFlags(t *testing.T) {
+func TestTyposInFlags(t *testing.T) {
 	for _, tt := range []struct {
 		value       flag.Value
 		text, cause string
@@ -106,7 +106,7 @@ func TestSlipsInFlags(t *testing.T) {
 	}
 }
 
-func TestSlipsInChanges(t *testing.T) {
+func TestTyposInChanges(t *testing.T) {
 	for change, cause := range map[string]string{
 		"9/minute quota = 5000/month calendar": semicolon,
 		"mode off quota = 5000/month calendar": semicolon,
@@ -120,7 +120,7 @@ func TestSlipsInChanges(t *testing.T) {
 	}
 }
 
-func TestTextsThatOnlyResembleSlips(t *testing.T) {
+func TestTextsThatOnlyResembleTypos(t *testing.T) {
 	for text, want := range map[string]string{
 		"24/7 = 5/second":                     "24/7 = 5 per 1 second",
 		"24/7 support = 5/second":             "24/7 support = 5 per 1 second",
