@@ -53,8 +53,8 @@ func (c *Cache) add(key ruleText, rule *Rule) {
 	if c.rules == nil {
 		c.rules = map[ruleText]*Rule{}
 	}
-	// Evict a random rule. Evicting the oldest would make every lookup miss if tenants send
-	// requests in round-robin order.
+	// Evict a random rule. If more tenants than MaxRules send requests in turn, evicting the oldest
+	// would always drop the rule that is needed next.
 	for random := range c.rules {
 		if len(c.rules) < cmp.Or(c.MaxRules, defaultMaxRules) {
 			break

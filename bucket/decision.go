@@ -43,11 +43,11 @@ type Decision struct {
 	// leaves to other requests. If BySlack is set, or the failure policy Allow has admitted the
 	// request, Remaining is 0, which then means unknown.
 	Remaining int64
-	// RetryAfter is the time until the same request can pass, if no other request takes the
-	// tokens, and no override begins or ends. Unless Degraded, the time is exact: one nanosecond
-	// earlier, the request is denied again. Under an override that blocks the key, it is the rest
-	// of the block. Under one that lowers a limit, it is at most the rest of the override. For an
-	// allowed request RetryAfter is 0, unless WouldDeny. See also Never.
+	// RetryAfter is the time until the same request can pass, if no other request takes the tokens, and
+	// no override begins or ends. Unless Degraded, the time is exact: one nanosecond earlier, the
+	// request is denied again. Under an override that blocks the key, RetryAfter is the time until the
+	// block ends. Under an override that lowers a limit, it is at most the time until the override
+	// ends. For an allowed request RetryAfter is 0, unless WouldDeny. See also Never.
 	RetryAfter time.Duration
 	// ResetAfter is the time until Limit has all its tokens again.
 	ResetAfter time.Duration

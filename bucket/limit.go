@@ -23,10 +23,10 @@ const (
 	// begins the window, unless Aligned or Calendar is set. Around the end of a window up to
 	// twice Count can pass within Per.
 	FixedWindow
-	// SlidingWindow counts the current window, and a share of the window before: the part within
-	// the last Per. At most Count tokens pass in each window. With even traffic, about Count pass
-	// in every interval of length Per, but if a burst comes late in a window, up to twice as many.
-	// Count is at most 4294967295.
+	// SlidingWindow estimates the usage in the last Per from two windows. It counts the current window,
+	// and the share of the previous window that lies within the last Per. At most Count tokens pass in
+	// each window. With even traffic, about Count pass in every interval of length Per, but if a burst
+	// comes late in a window, up to twice as many. Count is at most 4294967295.
 	SlidingWindow
 	// SlidingLog remembers the time of each token. So at most Count tokens pass in every interval
 	// of length Per. Count is at most 1024, and each token takes 9 bytes of memory for the time
@@ -59,9 +59,9 @@ const year = 12 * Month
 
 // Limit is "at most Count tokens per Per". NewRule validates a Limit.
 type Limit struct {
-	// Name appears in HTTP headers, and must be unique within its rule. At most 64 bytes of
-	// printable ASCII. If it is empty, headers and [Limit.String] show the text of the limit, such as
-	// "10 per 1 minute". See [Rule] for the changes across which a Name keeps the usage.
+	// Name appears in HTTP headers, and must be unique within its rule. At most 64 bytes of printable
+	// ASCII. If it is empty, headers and [Limit.String] show the text of the limit, such as "10 per 1
+	// minute". A Name also lets keys keep their usage when the limit changes; see [Rule].
 	Name string
 	// Count is the number of tokens for each Per. 0 denies every request. The Count of a Concurrent
 	// limit is the number of requests that may run at the same time. Then all other fields but Name
@@ -82,7 +82,7 @@ type Limit struct {
 	// Monday), Month or 12 * Month.
 	Calendar bool
 	// FirstDay is the day on which a billing period begins, 1 to 31, if Calendar is set and Per is
-	// Month. A shorter month begins a period on its last day. Default: 1.
+	// Month. In a month without that day, the period begins on the month's last day. Default: 1.
 	FirstDay int
 	// Zone is the time zone of the Calendar: an IANA name, such as "Europe/Berlin". All replicas
 	// need the same time zone database. Default: UTC.

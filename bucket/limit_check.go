@@ -41,7 +41,8 @@ func (l Limit) isValid() bool {
 	return err == nil && !l.isWindowWithBurst() && !l.hasShortPeriod()
 }
 
-// fieldProblems explains the mistakes that the parser lets no text make, so it names Go's fields.
+// fieldProblems explains the mistakes that only a Limit written in Go can have, because the parser
+// rejects them in a text. So its messages name the fields of the struct.
 func (l Limit) fieldProblems() (problems []string) {
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -61,8 +62,9 @@ func (l Limit) fieldProblems() (problems []string) {
 	return problems
 }
 
-// nearestValid returns the limit that was probably meant, and the reason for each difference, in the
-// words of a rule's text. The result is still invalid if its bucket refills too slowly.
+// nearestValid returns the valid limit that was probably meant, and the reason for each difference from
+// l. The reasons use the keywords of the rule syntax. The result is still invalid if its bucket needs
+// more than 146 years to become full.
 func (l Limit) nearestValid() (_ Limit, reasons []string) {
 	has := func(isMistake bool, reason string) bool {
 		if isMistake {
@@ -113,8 +115,9 @@ func (l Limit) nearestValid() (_ Limit, reasons []string) {
 	return l, reasons
 }
 
-// isWindowWithBurst reports whether l is a window whose capacity exceeds its Count. Users can't
-// create such a limit; package limit accepts it only for the buckets of a lowered limit.
+// isWindowWithBurst reports whether l is a window whose capacity exceeds its Count. Users must not
+// create such a limit. Package limit accepts it, because a bucket keeps its former capacity after its
+// limit was lowered.
 func (l Limit) isWindowWithBurst() bool { return !l.Algorithm.isBucket() && l.Capacity() > l.Count }
 
 // minPeriod is the shortest period of a limit. A shorter one is most likely a number without a unit,

@@ -44,8 +44,9 @@ func quoteName(name string) string {
 	return name
 }
 
-// checkBareName returns an error if a limit's name without quotes is most likely a slip. Everything
-// before the = is the name, so the limit or setting in such a name would silently be lost.
+// checkBareName returns an error if a limit's name without quotes is most likely a typo. Everything
+// before the = is the name. So "5/minute quota = 100/day", which lacks a semicolon, would be one limit
+// with the name "5/minute quota", and the limit of 5/minute would silently be lost.
 func checkBareName(name string) error {
 	short := shorten.To(name, 40)
 	switch setting, rest := cutSetting(name); {

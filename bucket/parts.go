@@ -8,7 +8,7 @@ type part struct {
 	number int // from 1
 	offset int // in bytes
 	// splitsNumber is set if the separator before or after the part is a comma between digits. That is
-	// valid in "5/second burst 10,100/hour", and a slip in "1,000/day".
+	// valid in "5/second burst 10,100/hour", and a mistake in "1,000/day".
 	splitsNumber bool
 }
 

@@ -9,8 +9,8 @@ import "fmt"
 //
 //	exports := api.LowPriority(20) // leaves 20 % to the users who wait
 //
-// The percentage applies to each limit, so under a daily quota the exports stop at 80 %. Because of
-// the rounding, 20 % of a burst or a count below 5 reserves nothing.
+// The percentage applies to each limit, so under a daily quota the exports stop at 80 %. The reserve is
+// rounded down, so with 20 %, a limit with a capacity below 5 reserves nothing.
 //
 // LowPriority panics if the percentage is not between 0 and 100, or if the rule is a concurrency
 // limit.

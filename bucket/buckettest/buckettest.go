@@ -33,10 +33,10 @@ type T interface {
 // what the code under test has blocked, and what costs more than a full bucket holds. Its tokens
 // never come back by themselves. It is safe for concurrent use.
 //
-// A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong
-// kind, a foreign receipt, or a receipt that is used twice. At the end of the test it also reports
-// each rule or limit that the test has named and the code under test has not. So a typo can't make
-// a test pass.
+// A Limiter fails the test if a call is wrong: a nil rule, a negative cost, a rule of the wrong kind,
+// another limiter's receipt, or a receipt that is used twice. At the end of the test it also reports
+// each rule or limit that the test has named, as in Deny or Charged, and that the code under test has
+// never used. So a misspelled name can't make a test pass.
 //
 // A Limiter returns the same errors as a node, such as bucket.ErrNever. To simulate trouble in a
 // cluster, such as bucket.ErrNoOwner, embed the Limiter and override a method.
@@ -98,8 +98,8 @@ func (l *Limiter) Deny(rule string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, nil, retryAfter})
 }
 
-// DenyKey is like Deny, but for one key, in the form that the limiter receives: a key function such
-// as httpmw.Bearer makes a digest of the value. The test fails if no request has that key.
+// DenyKey is like Deny, but for one key. Pass the key as the limiter receives it: with a key function
+// such as httpmw.Bearer, that is a hash of the token. The test fails if no request has that key.
 func (l *Limiter) DenyKey(rule, key string, retryAfter time.Duration) {
 	l.deny(denial{name{rule: rule}, &key, retryAfter})
 }
