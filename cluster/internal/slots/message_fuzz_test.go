@@ -9,7 +9,7 @@ import (
 
 // After any message from another replica, the answers are possible, and the table still works.
 func FuzzSlotsMessages(f *testing.F) {
-	f.Add(appendCounts(nil, slotCounts{Digest: key1, Number: 1, Limit: 3, Running: 1, Wanted: 4, Waiting: 2}, slotCounts{Digest: key1, Number: 2, Resets: true, WantsLapse: true}))
+	f.Add(appendCounts(nil, slotCounts{Digest: key1, Number: 1, Limit: 3, Running: 1, Wanted: 4, Waiting: 2}, slotCounts{Digest: key1, Number: 2, Resets: true, WantsDetails: true}))
 	f.Add(appendAnswers(nil, answer{Decided: true, Digest: key1, Number: 1, Granted: 5}))
 	f.Add(appendCounts(nil, slotCounts{Digest: key1, Number: 1, Limit: 2, Leases: []lease{{leaseID: leaseID{key1, 1}, Expire: 9}, {leaseID: leaseID{key1, 2}, Expire: 9, Ended: true}}}))
 	f.Add(appendLeases(nil, []lease{{leaseID: leaseID{key1, 1}, Expire: 9}}))
