@@ -14,7 +14,7 @@ import (
 type Batch struct {
 	exchanges []*Exchange
 	senders   []*Peer       // the peers whose frames Send must send
-	wake      chan struct{} // gets a signal when an exchange ends; an old signal only costs a look
+	wake      chan struct{} // signaled when an exchange ends; after a stale signal, Await just checks again
 	timer     *time.Timer   // runs only in Await
 }
 
@@ -31,7 +31,8 @@ func (p *Batches) Get() *Batch {
 	return b
 }
 
-// Put returns b to the pool. Its exchanges go on, and [Await] can wait for them.
+// Put returns b to the pool. Exchanges that are still unanswered remain valid, and the function [Await] can
+// wait for them.
 func (p *Batches) Put(b *Batch) {
 	clear(b.exchanges)
 	clear(b.senders)
@@ -39,8 +40,8 @@ func (p *Batches) Put(b *Batch) {
 	p.pool.Put(b)
 }
 
-// Add queues the request of ex for a peer. Call Send soon, because the requests of other callers may
-// wait for it too. The errors are those of Peer.Ask.
+// Add queues the request of ex for a peer. Call Send soon: Add may have made this Batch the peer's only
+// sender, and then the requests of other callers stay queued until Send. The errors are those of Peer.Ask.
 func (b *Batch) Add(to *Peer, ex *Exchange, expire clock.Instant) error {
 	ex.wake = b.wake
 	mustSend, err := to.enqueue(ex, expire)
@@ -73,8 +74,8 @@ func (b *Batch) Await(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// needsMoreAnswers reads the answers that have arrived. It reports whether all of them are verdicts,
-// and some are still missing.
+// needsMoreAnswers reads the answers that have arrived. It reports whether Await must keep waiting: some
+// answers are still missing, and no exchange has ended without a verdict.
 func (b *Batch) needsMoreAnswers() (isMissing bool) {
 	for _, ex := range b.exchanges {
 		ex.poll()

@@ -28,8 +28,8 @@ const (
 type Health struct {
 	State State
 	// SilentSince is when the peer stopped answering or became unreachable, according to
-	// PeerConfig.Now. It is 0 if no answer is outstanding, and while the peer is Connecting. A
-	// silence begins only after Peer.Grace, unless the peer is cut off.
+	// PeerConfig.Now. It is 0 if no answer is outstanding, and while the peer is Connecting. Unless
+	// the peer is cut off, the first Peer.Grace of a wait for an answer doesn't count as silence.
 	SilentSince clock.Instant
 	// IsCutOff reports whether the peer is unreachable rather than just slow: its port is closed or
 	// out of reach, or it has been silent for lag.MaxSilence.
@@ -43,8 +43,8 @@ type Health struct {
 // IsConnected reports whether the stream to the peer is open.
 func (h Health) IsConnected() bool { return h.State != Connecting && h.State != Disconnected }
 
-// IsReachable reports whether the peer may be expected to answer. A short silence can be a pause of
-// its process.
+// IsReachable reports whether the peer may be expected to answer. That includes the state Silent, because
+// a short silence may be only a pause of the peer's process.
 func (h Health) IsReachable() bool { return h.State == Healthy || h.State == Silent }
 
 // Health returns the current health of the peer.

@@ -11,8 +11,8 @@ const (
 	// than late.
 	timerResolution = time.Millisecond
 
-	// hangUpTimeout is the silence after which the stream is closed and opened again. TCP may wait
-	// far longer before it tries again over a repaired link.
+	// hangUpTimeout is the silence after which the stream is closed and opened again. TCP backs off
+	// exponentially, so the old connection could stay stuck long after a broken link has been repaired.
 	hangUpTimeout = 2 * time.Second
 )
 
@@ -30,8 +30,8 @@ func (p *Peer) setTimer(due, now clock.Instant) {
 	p.timer.Reset(p.timerDue.Sub(now))
 }
 
-// stopTimerIfIdle stops the timer if nothing is unanswered. Otherwise each lone request would wake
-// the process once more. p.mu is held.
+// stopTimerIfIdle stops the timer if nothing is unanswered. If the timer kept running, an idle process
+// would wake up for the expiry of each request that has long been answered. p.mu is held.
 func (p *Peer) stopTimerIfIdle() {
 	if len(p.waiters.byNumber) == 0 && len(p.sent) == 0 {
 		p.nextDeadline, p.timerDue = clock.Never, clock.Never

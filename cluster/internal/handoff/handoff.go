@@ -33,7 +33,7 @@
 // second owner.
 //
 // After a network split a partition may have two owners. One of the two sends a transfer, and the
-// receiver merges both buckets of each key.
+// receiver merges the two owners' buckets of each key.
 //
 // The tests run the handlers in every order of events: messages are lost, delayed and repeated, and
 // replicas join, leave, restart and crash. Removing any one rule makes a test fail.

@@ -11,8 +11,9 @@ import (
 // join exchanges the full gossip state with the replica at the address. After a failure discovery
 // tries again. If the connection has failed, the error wraps the cause.
 func (m *Membership) join(address string) error {
-	// Two joins of one address can overlap, so each has an ID. memberlist takes the text before the
-	// slash for a node's name, and passes it to gossipPort.DialAddressTimeout.
+	// memberlist returns only the text of a connection's error, so a joinAttempt records the error itself.
+	// Two joins of one address can overlap, so each attempt has an ID. memberlist takes the text before the
+	// slash for a node's name, and passes it to gossipPort.DialAddressTimeout, which looks the attempt up.
 	id, attempt := rand.Text(), new(joinAttempt)
 	m.joins.Store(id, attempt)
 	defer m.joins.Delete(id)
@@ -29,14 +30,14 @@ func (m *Membership) join(address string) error {
 	return err
 }
 
-// joinAttempt is the connection of one join. It keeps its first error, of which memberlist returns
-// only the text. memberlist uses the connection only on the goroutine that calls Join.
+// joinAttempt is the connection of one join. It keeps the connection's first error, so that the caller can
+// tell the cause. memberlist uses the connection only on the goroutine that calls Join.
 type joinAttempt struct {
 	net.Conn
 	err error
 }
 
-// watch takes the result of a dial, and returns the same for memberlist.
+// watch records the result of a dial. It returns the dial's error, or a itself as the connection for memberlist.
 func (a *joinAttempt) watch(conn net.Conn, err error) (net.Conn, error) {
 	a.Conn, a.err = conn, err
 	if err != nil {

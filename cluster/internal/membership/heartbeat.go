@@ -22,7 +22,7 @@ import (
 //	the holder answers                    "So am I, and this is mine." If they differ, it names all holders.
 //	holder to each asker, after a change  the holders that have joined, changed or gone
 //
-// A holder thus knows all replicas, and an asker only the holders. Either suspects the other after
+// A holder thus knows all replicas, and an asker only the holders. Each side suspects the other after
 // a silence, just as if gossip had declared it dead; see liveness.go.
 //
 // An asker still finds its cluster by a join; see heartbeat_join.go.
@@ -30,10 +30,10 @@ import (
 const (
 	heartbeatInterval      = 2 * time.Second
 	heartbeatRetryInterval = 400 * time.Millisecond // while a heartbeat is unanswered
-	// tunnelDelay is the time without an answer after which heartbeats also travel over TCP. It
-	// allows for two lost ones, because a tunnel takes a connection.
+	// tunnelDelay is the time without an answer after which heartbeats also travel over TCP. A tunnel
+	// costs a connection, so the delay allows for two heartbeats to be lost by chance.
 	tunnelDelay = heartbeatInterval + 2*heartbeatRetryInterval
-	// contactTTL is the silence after which a contact is suspected.
+	// contactTTL is the silence after which a contact, a replica that is known by heartbeats, is suspected.
 	contactTTL = heartbeatInterval + 5*heartbeatRetryInterval
 	// maxStateBytes is the room in a datagram for the states of other members.
 	maxStateBytes = 1200
@@ -64,7 +64,7 @@ func (m *Membership) heartbeatLoop() {
 func (m *Membership) greetNewHolders(d time.Duration) {
 	for end := time.Now().Add(d); m.ctx.Err() == nil && time.Now().Before(end); {
 		for _, id := range m.contacts.takeNewHolders() {
-			m.send(id, &pb.Heartbeat{Sender: m.ownState()}) // without the view, which is about to change
+			m.send(id, &pb.Heartbeat{Sender: m.ownState()}) // omit our view, which doesn't include this holder yet
 		}
 		idle.WaitAtMost(m.ctx, m.contacts.added, time.Until(end))
 	}
@@ -100,7 +100,7 @@ func (m *Membership) sendStates(to replica.Incarnation, states []*pb.MemberState
 	}
 }
 
-// receiveHeartbeat handles a datagram of send. It ignores a malformed one.
+// receiveHeartbeat handles a heartbeat of another replica. It ignores a malformed one.
 func (m *Membership) receiveHeartbeat(message []byte) {
 	var h pb.Heartbeat
 	roster := m.Roster()
@@ -135,13 +135,13 @@ func (m *Membership) hearOf(state *pb.MemberState) replica.Incarnation {
 		}
 	case state.IsGone:
 		if m.known.isAlive(id) {
-			m.known.confirm(id, s) // it may have announced its leave, and so not count as lost
+			m.known.confirm(id, s) // record that it was leaving, if so, or it would count as lost
 		}
-		// Keep the contact until it expires. The sender may be the one that is cut off, and then the
-		// holder's next answer brings it back.
+		// Mark the replica as ended, but keep sending it heartbeats until its contact expires. The report may
+		// be wrong, because its sender may be cut off itself. The replica's next answer then revives it.
 		m.known.end(id)
 	case m.config.AskOnly && s.askOnly && s.name != m.Self().Name:
-		// An asker cares about another one only if that has taken its name.
+		// An asker ignores other askers, unless one of them has taken its name.
 	default:
 		m.contacts.renew(id, s)
 		return id
@@ -168,13 +168,14 @@ func (m *Membership) receiveAnswer(roster *Roster, holder replica.Incarnation, h
 	isFirst := m.contacts.recordAnswer(holder, int(h.Replicas), int(h.Size))
 	m.recordView(roster, holder, view)
 	if isFirst && !roster.agreesWith(view) {
-		// We may have joined an asker that knew only some holders. Our greeting had no view, so this
-		// holder hasn't named the rest. By the next heartbeat we would be ready without them.
+		// Send our view at once, so that the holder names the holders that we lack. Our seed may have been an
+		// asker that knew only some of them, and our first heartbeat had no view. If we waited for the
+		// next regular heartbeat, we would become ready without those holders.
 		m.send(holder, m.heartbeat(roster))
 	}
 	if view.holders == roster.holdersHash {
-		// The holder vouches for the others. If only our link to C is cut, C must stay in our view,
-		// so that we ask C's standbys for C's keys.
+		// The answering holder lists the same holders as we do, so they all count as alive. If only our link
+		// to the holder C is cut, C must stay in our view, so that we ask C's standbys for C's keys.
 		m.contacts.vouchFor(roster.holders)
 	}
 }

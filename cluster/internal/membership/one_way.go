@@ -26,9 +26,9 @@ const (
 )
 
 // OneWay reports whether the local replica reaches others, but none of them is connected to it.
-// That is normal for a moment after a join. If it lasts for oneWayWarningDelay, the result stays
-// true until a replica connects or none has answered for oneWayTTL. Otherwise it would flap,
-// because such a replica keeps losing and finding its peers.
+// That is normal for a moment after a join. If that state lasts for oneWayWarningDelay, the result stays
+// true until a replica connects, or until no peer has answered for oneWayTTL. Otherwise the result would
+// flap, because an unreachable replica keeps losing and finding its peers.
 func (m *Membership) OneWay() bool {
 	return !m.server.HasPeers() && (m.wasOneWay.Load() || m.expectsPeers())
 }

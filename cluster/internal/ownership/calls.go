@@ -15,9 +15,9 @@ import (
 const CallKind = uint8(pb.CallKind_CALL_PARTITIONS)
 
 const (
-	// A call times out after callTimeout plus timeoutPerByte for each byte. A shorter timeout
-	// wouldn't help, because TCP retransmits lost packets, and below the round-trip time no call
-	// would ever succeed.
+	// A call times out after callTimeout plus timeoutPerByte for each byte. Giving up sooner and calling again
+	// wouldn't be faster, because TCP already retransmits lost packets. And with a timeout below the
+	// round-trip time, no call would ever succeed.
 	callTimeout    = 2 * time.Second
 	timeoutPerByte = time.Microsecond
 	// maxAnswerBytes is the size at which a batch of answers is full.
@@ -51,8 +51,9 @@ func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind
 // receiveBatch handles a batch of messages, and returns a batch of answers. If the answers become
 // too long, receiveBatch ignores the rest, and the sender repeats the messages.
 func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
-	// Read the clock before the lock, because the times in a batch count from its arrival. The store
-	// clamps this time, and the Table compares it only with delays.
+	// The ages in a batch are relative to its arrival, so read the clock now, and not later under the lock.
+	// It does no harm if the time is slightly old by then: the store never lets its time run backwards, and
+	// the Table uses the time only for its delays.
 	now := o.Now()
 	messages, err := partition.DecodeBatch(batch, from, o.Self, now)
 	if err := o.SkipUnreadable(err); err != nil {

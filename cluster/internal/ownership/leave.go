@@ -46,7 +46,7 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 		if now.Sub(lastReachable) > noReceiverTimeout {
 			err = errNoReceiver
 		}
-		if latest.IsReplaced { // a newer replica took our name, so the latest counts mean nothing
+		if latest.IsReplaced { // we are no longer in the view, so keep the numbers from before
 			err = errReplaced
 		} else {
 			left = latest

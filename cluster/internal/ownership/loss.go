@@ -59,8 +59,8 @@ func (o *Ownership) Refill(load func() (hasEnded bool)) {
 	}
 }
 
-// recordLoss counts a partition that has lost some or all of its buckets. o.mu is held, so another
-// goroutine writes the log.
+// recordLoss counts a partition that has lost some or all of its buckets. o.mu is held, and a log handler may
+// block, so another goroutine writes the log.
 func (o *Ownership) recordLoss(i int, reason error) {
 	o.losses.count++
 	if o.losses.unlogged == nil {
@@ -99,8 +99,8 @@ func (o *Ownership) SkipUnreadable(err error) error {
 	return o.skipUnreadableLocked(err)
 }
 
-// skipUnreadableLocked implements SkipUnreadable. o.mu is held, so another goroutine writes the
-// log.
+// skipUnreadableLocked implements SkipUnreadable. o.mu is held, and a log handler may block, so another
+// goroutine writes the log.
 func (o *Ownership) skipUnreadableLocked(err error) error {
 	skipped, others := unreadable.Split(err)
 	if skipped.Count == 0 {

@@ -111,7 +111,7 @@ func (o *Ownership) CopyChanges(maxBytes int) (changes []byte) {
 func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.collectChanges() // so that the saved buckets have every change that their history claims
+	o.collectChanges() // first, or the saved buckets could lack a change that their saved position includes
 	var saved pb.SavedPartitions
 	now := o.Now()
 	for i := first; i < end; i++ {

@@ -10,8 +10,10 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// This file says what remains of the two lineages after a merge. The split may not be over: a third
-// side may still arrive, or the owner whose snapshot was merged.
+// This file computes the lineage of merged buckets from the lineages of the two sides. Read lineage.go first.
+//
+// The merged buckets still need a lineage, because another merge may follow. The cluster may have split
+// into three sides. Or only a snapshot of the other side was merged, and its owner arrives later.
 
 // nextLineage returns the lineage of the merged buckets. sum may be nil.
 func (m merger) nextLineage(sum *talliedTrunk) *talliedLineage {
@@ -24,7 +26,7 @@ func (m merger) nextLineage(sum *talliedTrunk) *talliedLineage {
 	switch t := m.nextTrunk(sum); {
 	case t == nil:
 	case sum != nil && t.history.contains(slices.Concat(m.ours.history, m.theirs.history)...):
-		next.horizon = t.horizon // the buckets have nothing besides the sum, so they are a trunk again
+		next.horizon = t.horizon // the sum covers all charges of both sides, so the buckets can be a trunk again
 	case len(t.history) <= 2*maxTerms:
 		next.trunk, next.tallies.Trunk = &t.trunk, t.usage.Buckets
 	}
@@ -34,8 +36,8 @@ func (m merger) nextLineage(sum *talliedTrunk) *talliedLineage {
 	return next
 }
 
-// bringsSnapshots reports whether their side is a copy without a lineage, or has merged one that we
-// lack.
+// bringsSnapshots reports whether the merge may bring in charges from a snapshot or a retired copy, which
+// have no lineage. That is the case if their side is such a copy, or has merged such a copy that our side lacks.
 func (m merger) bringsSnapshots() bool {
 	if !m.theirs.hasLineage {
 		return true
@@ -44,7 +46,8 @@ func (m merger) bringsSnapshots() bool {
 	return m.theirs.trunk != nil && !m.ours.history.contains(past...)
 }
 
-// nextTrunk returns the trunk to set aside, or nil if the merged buckets will do.
+// nextTrunk returns the usage to set aside as the trunk of a later merge, or nil if the merged buckets
+// themselves can be that trunk.
 func (m merger) nextTrunk(sum *talliedTrunk) *talliedTrunk {
 	isNew := func(q position) bool { return !m.ours.history.hasTerm(q.term) }
 	switch {
@@ -60,8 +63,9 @@ func (m merger) nextTrunk(sum *talliedTrunk) *talliedTrunk {
 	return nil
 }
 
-// nextBranch returns our branch and its charges, or nil if it ends. It goes on for a third side,
-// together with their branch if they have one.
+// nextBranch returns the branch of the merged buckets and its charges, or nil if no branch remains. Our branch
+// is kept, so that its charges can still be added to a third side of the split. If their side has a
+// branch with other charges, the two branches are joined.
 func (m merger) nextBranch() (_ *branch, charges []byte) {
 	if !m.ours.hasBranchUnknownTo(m.theirs, m.now) {
 		return nil, nil
@@ -82,8 +86,9 @@ func (m merger) nextBranch() (_ *branch, charges []byte) {
 	return &next, usage.Buckets
 }
 
-// hasBranchUnknownTo reports whether s has a branch that is worth keeping after a merge with the
-// other side. It isn't if that side has branched off from it, as from the term before the split.
+// hasBranchUnknownTo reports whether s has a branch whose charges the other side lacks. Only such a branch is
+// worth keeping after their merge. For example, A's branch began with a claim an hour before the split. B's
+// side started from a copy with that term, so it knows A's branch, as any third side would.
 func (s *side) hasBranchUnknownTo(other *side, now clock.Instant) bool {
 	if s.branch == nil || now.Sub(s.branch.began) > store.TalliesTTL {
 		return false
@@ -98,7 +103,8 @@ func (s *side) hasBranchUnknownTo(other *side, now clock.Instant) bool {
 	return t.horizon <= s.branch.began && slices.ContainsFunc(s.branch.terms, isUnknown)
 }
 
-// canJoinBranches reports whether their branch has none of the charges of ours.
+// canJoinBranches reports whether the branches of the two sides certainly share no charge, so that their
+// charges can be added up into one branch.
 func (m merger) canJoinBranches() bool {
 	if !m.theirs.hasBranchUnknownTo(m.ours, m.now) || m.theirs.mayShareReport(m.ours) {
 		return false
@@ -108,7 +114,8 @@ func (m merger) canJoinBranches() bool {
 	return !slices.ContainsFunc(theirs.terms, isOurs) && len(ours.terms)+len(theirs.terms) <= maxTerms
 }
 
-// keepReportsIn lowers next.lastReports below the reports that the branch of s has charged.
+// keepReportsIn lowers next.lastReports, so that the reports that the branch of s has charged also count as
+// charged by the branch next. mayShareReport relies on that in a later merge.
 func (s *side) keepReportsIn(next *branch) {
 	hasCharged := func(reporter replica.Incarnation) bool {
 		return s.lastReports[reporter] > s.branch.lastReports[reporter]

@@ -27,7 +27,7 @@ func newPeers(self replica.Incarnation) peers {
 // end of its search for a cluster.
 //
 // The result is false if only replicas with AskOnly have changed. Such a view doesn't restart the
-// running claims, because workers may come and go so often that no claim would ever finish.
+// running claims, because those replicas may come and go so often that no claim would ever finish.
 func (t *Table) SetView(v replica.View, now clock.Instant) (hasChanged bool) {
 	t.now = now
 	last := t.View()

@@ -6,10 +6,12 @@ import (
 	"github.com/shoal-dev/shoal/internal/clock"
 )
 
-// Refunds for a silent owner are held back, so that they don't overtake their charges. Owner A
-// freezes, standby B admits requests for C, and C refunds them. When A wakes up, C's report may
-// arrive before B's, with more request IDs than A can remember. The refunds would then find full
-// buckets, and have no effect.
+// Refunds for a silent owner are held back, so that they don't overtake their charges.
+//
+// The owner A freezes, the standby B admits requests for C, and C refunds them. When A wakes up, C's
+// report of the refunds may arrive before B's report of the charges. A can match a few early refunds with
+// their charges by the requests' IDs, but it remembers only so many IDs. The other refunds would find
+// nothing used, and have no effect. Then B's report would charge the requests in full.
 
 // refundHoldPeriod is how long refunds are held after an owner's silence ends, so that all replicas
 // can report their charges first.
@@ -21,8 +23,8 @@ type heldRefunds struct {
 	until   clock.Instant
 }
 
-// mustHoldRefund reports whether c returns tokens by a receipt, and its owner is silent, or recently
-// was.
+// mustHoldRefund reports whether c is the refund of an admitted request, and the key's owner is silent, or
+// was silent within the last refundHoldPeriod.
 func (t *Table) mustHoldRefund(c PendingCharge) bool {
 	if c.Refund == nil || !c.Refund.HasReceipt || c.Tokens == 0 {
 		return false

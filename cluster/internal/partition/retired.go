@@ -11,21 +11,23 @@ import (
 	"github.com/shoal-dev/shoal/internal/store"
 )
 
-// C and D, the replicas of a new release, become the owner and the standby of a partition, and
-// crash together a second later. So the former holders A and B don't discard their copies, but
+// A retired copy is a last resort, in case a partition's owner and standby fail soon after they got it.
+//
+// C and D, the replicas of a broken release, become the owner and the standby of a partition, and
+// crash together a second later. So the former owner A and standby B don't discard their copies, but
 // retire them: a claim that finds nothing else starts from the latest retired copy (script 37).
 //
 // A retired copy lacks all charges, refunds and resets since the move. So it is stored apart from
 // the replica's buckets: it decides no request, goes into no snapshot, and delays no shutdown.
 //
 // A rolling deploy stops A and B as soon as C and D are ready, so their copies would end just when
-// they are needed. So a leaver passes its copies on to one of the old replicas that stay.
+// they are needed. So a leaving replica passes its copies on to one of the old replicas that stay.
 
 // ErrRetiredCopy is the reason for a loss if a claim has found only a retired copy.
 var ErrRetiredCopy = errors.New("only a former holder had a copy")
 
 // retire discards the buckets and, if they are complete, keeps them as a retired copy. Call it once
-// an owner and its standby have their charges.
+// an owner and its standby have all charges that are in these buckets.
 func (p *partition) retire() {
 	c := p.copyToRetire()
 	p.discard()

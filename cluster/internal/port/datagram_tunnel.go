@@ -18,8 +18,8 @@ import (
 //	a message with TunnelBothWays has come, and fewer than 3 datagrams since then  TunnelOneWay
 //	otherwise                                                                      NoTunnel
 //
-// Only TunnelBothWays asks the other end for a tunnel. So two replicas can't keep each other's
-// tunnels open.
+// Only messages in the state TunnelBothWays ask the other end to use its tunnel too. If all tunneled
+// messages did, two replicas would keep each other's tunnels open after UDP works again.
 
 // Tunnel says whether gossip to a member must also be sent over TCP, because UDP may be blocked.
 type Tunnel uint8
@@ -32,8 +32,8 @@ const (
 )
 
 // datagramsToCloseTunnel is how many datagrams must arrive from a member, with no new request for a
-// tunnel, to end TunnelOneWay. One would prove nothing, because each tunneled message is also sent
-// as a datagram.
+// tunnel, to end TunnelOneWay. A single datagram would prove nothing: the member sends each tunneled
+// message as a datagram too, so the request itself would close the tunnel.
 const datagramsToCloseTunnel = 3
 
 // tunnel is the state of the tunnel to a member.

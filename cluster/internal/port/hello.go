@@ -17,7 +17,7 @@ import (
 //
 //	incarnation (8) | clock in ms (8) | tag (16)
 //
-// The tag proves that the sender knows the secret, because with Config.TLS a certificate doesn't.
+// The tag proves that the sender knows the secret, which a certificate from Config.TLS doesn't prove.
 // The clock lets the receiver compute the age of datagrams, so the clocks of two hosts needn't
 // agree. An attacker on the path can delay a hello. So the receiver assumes that the clock was read
 // at the earliest possible time, and a delay only makes datagrams look older.

@@ -156,9 +156,9 @@ func (p *Port) updateRemote(incarnation uint64, change func(*remote)) {
 	p.remotes[incarnation] = r
 }
 
-// forgetRemotes forgets the quarter of the replicas that has been silent for longest. Each deploy of
-// a large fleet leaves a thousand former replicas. The clock of a live one is learned again from its
-// next hello. p.mu is held.
+// forgetRemotes forgets the quarter of the replicas that has been silent for longest. Without it, p.remotes
+// would grow by a thousand former replicas with each deploy of a large fleet. If it forgets a live replica,
+// that replica's next hello restores the entry. p.mu is held.
 func (p *Port) forgetRemotes() {
 	bySilence := slices.SortedFunc(maps.Keys(p.remotes), func(a, b uint64) int {
 		return p.remotes[a].lastHeard().Compare(p.remotes[b].lastHeard())

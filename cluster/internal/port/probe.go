@@ -61,7 +61,7 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	case err == nil:
 		return Answered
 	case time.Since(began) >= probeTimeout || ctx.Err() != nil:
-		return Accepted // a hang-up this late may only mean that this process was slow
+		return Accepted // if we were this slow, a live replica may have timed out and hung up
 	}
 	return Closed
 }

@@ -5,10 +5,10 @@ import (
 	"context"
 )
 
-// A replica saves a whole snapshot and, later, the buckets that have changed since that one. Each
-// snapshot of changes replaces the last, so a restore needs two. When the changes have cost as many
-// bytes as the whole snapshot, a new whole one is due. That never writes more than twice as much as
-// the best choice would (the ski rental problem).
+// A replica saves a whole snapshot and, later, all buckets that have changed since that snapshot. Each
+// snapshot of changes replaces the previous one, so a restore needs just the whole snapshot and the latest
+// changes. When the changes have cost as many bytes as the whole snapshot, a new whole one is due.
+// That never writes more than twice as much as the best choice would (the ski rental problem).
 
 const (
 	// A whole snapshot is split into parts of about partBytes, of which saveConcurrency are saved
@@ -79,7 +79,7 @@ func (s *Saver) saveWhole(ctx context.Context, keys keyring) error {
 	current.changeBudget = 0
 	next, err := s.writeParts(ctx, keys)
 	if err != nil {
-		s.saving.markReplaced(next.parts...) // keep the saved parts until the next attempt
+		s.saving.markReplaced(next.parts...) // the parts that were saved stay until the next save, which discards them
 		return err
 	}
 	s.saving.markReplaced(current.parts...)

@@ -12,8 +12,9 @@ import (
 //
 //   - This replica's snapshot: one save after the save that replaces it, or after the final save.
 //     By then the next owners have saved the partitions that moved (save.go).
-//   - An orphan: when no owner needs it, and either the owners have saved its buckets again, or
-//     Restore also found them in other snapshots (restore.go). Members delete their own snapshots.
+//   - A departed replica's snapshot (an orphan): when no owner needs it, and either the owners have
+//     saved its buckets again, or Restore also found them in other snapshots (restore.go).
+//     Members delete their own snapshots.
 //   - A table of overrides: when it has been merged into one that is saved (save.go).
 
 const (
@@ -61,8 +62,8 @@ func (s *Saver) deleteObsolete(ctx context.Context) {
 	}
 }
 
-// retryUndeleted retries the failed deletions once, and then forgets them. The storage is working,
-// so a snapshot that fails again can't be deleted at all.
+// retryUndeleted retries the failed deletions once, and then forgets them. It is called just after other
+// deletions have succeeded, so a deletion that fails again will probably always fail.
 func (s *Saver) retryUndeleted(ctx context.Context) {
 	_, _ = s.delete(ctx, s.undeleted) // the first failure was already logged
 	s.undeleted = nil

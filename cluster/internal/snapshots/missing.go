@@ -6,10 +6,12 @@ import (
 	"time"
 )
 
-// Blobs can vanish: a migration drops the table, or a failover loses the last writes. Or A is idle,
-// and B beyond a split takes it for dead. B restores A's snapshot, saves the buckets itself, and
-// deletes it. Then A's next changes can't be restored. So a check follows each save within
-// missingCheckInterval, and Finish makes a last one.
+// This file notices when a replica's own blobs have vanished from the storage, and saves them again.
+//
+// A migration may drop the table, or the database's failover may lose the last writes. Or the replica A is
+// idle, and B on the other side of a split takes A for dead. B then restores A's whole snapshot, saves the
+// buckets itself, and deletes A's snapshot. Without that snapshot, A's later snapshots of changes can't be
+// restored. So a replica lists the storage within missingCheckInterval of each save, and once more in Finish.
 
 // missingCheckInterval is the minimum time between two checks for missing blobs. Other replicas
 // won't delete our snapshots between a save and its check, because they first wait for

@@ -67,8 +67,9 @@ func (l *loadState) checkKeyMismatch() (found error) {
 		case errors.Is(err, errDamaged): // the blob is damaged, but was sealed with our key
 			return nil
 		case n.part == overridesPart:
-			// Ignore overrides: they stay on the volume of a replica that has left, even across a
-			// change of the secret.
+			// A snapshot of overrides with another key is no sign of a wrong configuration. A replica that leaves
+			// hands its buckets over, but keeps that snapshot on its own volume. It may return only after
+			// the cluster's secret has changed.
 		case errors.Is(err, errOtherKey):
 			found = fmt.Errorf("%s: %w", n, err)
 		}

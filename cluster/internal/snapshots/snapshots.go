@@ -18,7 +18,7 @@
 //
 // A storage may be slow, fail for a single name, or contain anything. So saving (save.go) never
 // waits for loading or deleting (restore.go, delete.go), one series never holds up the others, and
-// only a snapshot with the right seal is read or deleted (seal.go).
+// only a snapshot that this cluster's key has sealed is restored or deleted (seal.go).
 package snapshots
 
 import (
