@@ -10,7 +10,7 @@ import (
 
 func TestHistoryForgetsTheOldestTerms(t *testing.T) {
 	const last = 3 * maxPastTerms
-	var h history
+	var h versionVector
 	term := func(owner replica.Incarnation) handoff.Version {
 		return handoff.Version{Counter: 1, Incarnation: owner}
 	}
@@ -35,13 +35,13 @@ func TestHistoryForgetsTheOldestTerms(t *testing.T) {
 func TestOutdatedSide(t *testing.T) {
 	at := func(term, seq uint64) position { return position{term: handoff.Version{Counter: term}, seq: seq} }
 	for name, tt := range map[string]struct {
-		ours, theirs history // the position, and then the past
+		ours, theirs versionVector // the position, and then the past
 		want         store.OutdatedSide
 	}{
-		"nothing in common":           {history{at(3, 1), at(1, 5)}, history{at(4, 1), at(2, 5)}, store.NoneOutdated},
-		"they have more of our past":  {history{at(3, 1), at(1, 5)}, history{at(4, 1), at(1, 9)}, store.OursOutdated},
-		"we have more of their past":  {history{at(3, 1), at(1, 9)}, history{at(4, 1), at(1, 5)}, store.TheirsOutdated},
-		"they branched from our term": {history{at(3, 7), at(1, 5)}, history{at(4, 1), at(3, 2), at(1, 5)}, store.TheirsOutdated},
+		"nothing in common":           {versionVector{at(3, 1), at(1, 5)}, versionVector{at(4, 1), at(2, 5)}, store.NoneOutdated},
+		"they have more of our past":  {versionVector{at(3, 1), at(1, 5)}, versionVector{at(4, 1), at(1, 9)}, store.OursOutdated},
+		"we have more of their past":  {versionVector{at(3, 1), at(1, 9)}, versionVector{at(4, 1), at(1, 5)}, store.TheirsOutdated},
+		"they branched from our term": {versionVector{at(3, 7), at(1, 5)}, versionVector{at(4, 1), at(3, 2), at(1, 5)}, store.TheirsOutdated},
 	} {
 		p, s := new(partition), new(sibling)
 		p.position, p.past, s.position, s.past = tt.ours[0], tt.ours[1:], tt.theirs[0], tt.theirs[1:]
