@@ -6,11 +6,13 @@ import (
 	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
-// register returns a copy of l whose rules are exempt from the kill switch. It also adds the rules
-// to the catalog, so that an operator can override each by name on the admin page.
+// register returns a copy of l whose rules are exempt from the admin page's kill switch. The switch lets
+// the service's own clients through, and must not flood a provider as well. register also adds the rules
+// to the limiter's catalog, so that an operator can override each rule by name on the admin page.
 func (l limits) register() limits {
 	register := func(rule *bucket.Rule) *bucket.Rule {
-		if rule == nil || rule.Name() == "" { // the limiter returns an error for the zero Rule
+		// Leave an invalid zero Rule as it is, so that the limiter returns its usual error for the rule.
+		if rule == nil || rule.Name() == "" {
 			return rule
 		}
 		rule = backchannel.Spared(rule)

@@ -13,6 +13,6 @@ type outcome int
 
 const (
 	processed outcome = iota // the provider did the work, or may have: all charges stay
-	rejected                 // the provider answered without doing the work: Cost may be refunded
+	rejected                 // the provider answered without doing the work; see limits.refundsFailures
 	unsent                   // there was no connection to the provider: all charges are refunded
 )

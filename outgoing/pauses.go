@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// maxPauses bounds the number of keys in a pauseTable. A pause that doesn't fit delays other calls
-// only once the key's owner knows of it.
+// maxPauses bounds the number of keys in a pauseTable. If the table is full, a further key's pause holds
+// back other calls only once the key's owner has blocked the key.
 const maxPauses = 1024
 
-// pauseTable holds the pauses that a key's owner may not know of, because the Block call is in
-// flight or failed. The zero value is ready for use.
+// pauseTable holds the pauses that providers have asked for, and that a key's owner may not know of,
+// because the call of Limiter.Block is in flight or has failed. Without the table, this replica would
+// keep sending to the provider meanwhile. The zero value is ready for use, and safe for concurrent use.
 type pauseTable struct {
 	mu   sync.Mutex
 	ends map[string]time.Time // end of each key's pause
