@@ -11,8 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// setBody gives r the body that a handler gets from c.Body, which decompresses. As in a response that
-// http.Transport has decompressed, r then lacks the headers that describe the compressed bytes.
+// setBody gives r the body that a Fiber handler gets from c.Body, which decompresses the body. For a
+// compressed body, setBody removes Content-Encoding and Content-Length, which describe the compressed
+// bytes. http.Transport does the same for a response that it decompresses.
 func setBody(r *http.Request, b *body, c fiber.Ctx) {
 	const noBody = -2 // fasthttp's length without Content-Length and Transfer-Encoding
 	r.Body, r.ContentLength = b, int64(c.Request().Header.ContentLength())
@@ -50,8 +51,9 @@ func (b *body) load() error {
 	if b.loaded != nil {
 		return nil
 	}
-	// If c.Body can't decompress, as beyond the BodyLimit, it writes a response unless there is one.
-	// Take that back: the handler may never ask for the body.
+	// If Fiber's Body method can't decompress the body, as when the result exceeds the BodyLimit, it
+	// writes an error response, unless a response has been written already. Undo that error response.
+	// The handler may never ask for the body, and its own response would then have the error's status.
 	response, hadResponse := &e.fasthttp.Response, e.fiber.Res().Written()
 	status := response.StatusCode()
 	b.loaded = bytes.NewReader(e.fiber.Body())
@@ -70,14 +72,17 @@ type compressedBody struct {
 
 var _ middleware.DecompressedBody = compressedBody{}
 
-// Length implements middleware.DecompressedBody. A handler that stores or proxies an upload gets the
-// bytes as they were sent, even if they decompress to nothing, or not at all.
+// Length implements middleware.DecompressedBody. It returns the size of the decompressed body, or the
+// Content-Length if that is larger. A handler that stores or proxies an upload gets the bytes as they
+// were sent, so those must count even if they decompress to nothing, or can't be decompressed.
 func (b compressedBody) Length() (int64, error) {
 	e := b.ctx.exchange.Load()
 	if e == nil {
 		return 0, http.ErrBodyReadAfterClose
 	}
-	// Only a stream can exceed the BodyLimit. c.Body would fail, and destroy the stream.
+	// Don't decompress a body whose length is unknown or above the BodyLimit. The server accepts a body
+	// above that limit only as a stream (fiber.Config.StreamRequestBody). Fiber's Body method would fail
+	// on such a stream, and leave the handler nothing to read.
 	if b.sent < 0 || b.sent > int64(e.fiber.App().Config().BodyLimit) {
 		return b.sent, nil
 	}

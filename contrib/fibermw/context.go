@@ -16,9 +16,11 @@ import (
 // limitsContext is the context of a request as the limits see it. It carries the fiber.Ctx through
 // package httpmw.
 //
-// Once the Middleware has returned, it refers neither to the request, which Fiber reuses, nor to the
-// request's context, which may be derived from c.RequestCtx. So [atEnd] can hold it without keeping
-// the request alive. It still ends with that context, but has none of its values.
+// When the Middleware returns, it calls detach. From then on, the limitsContext refers neither to the
+// request, which Fiber reuses, nor to the request's context, which may be derived from c.RequestCtx.
+// That matters to [atEnd], which holds the limitsContext while it waits for the request to be garbage
+// collected. A detached limitsContext still ends when the request's context ends, but has none of that
+// context's values.
 type limitsContext struct {
 	exchange  atomic.Pointer[exchange] // nil once the Middleware has returned
 	done      <-chan struct{}
@@ -54,7 +56,8 @@ func (ctx *limitsContext) Err() error {
 	}
 }
 
-// exchangeKey is the context key for the *exchange of the innermost Middleware, while that runs.
+// exchangeKey is the context key for the *exchange of the innermost Middleware. The value is nil once
+// that Middleware has returned.
 type exchangeKey struct{}
 
 func (ctx *limitsContext) Value(key any) any {
@@ -73,7 +76,8 @@ func (ctx *limitsContext) Value(key any) any {
 	return e.parent.Value(key)
 }
 
-// exchangeIn returns the exchange of the innermost Middleware in ctx, or nil unless that still runs.
+// exchangeIn returns the exchange of the innermost Middleware in ctx. It returns nil if ctx has no
+// Middleware, or if that Middleware has returned.
 func exchangeIn(ctx context.Context) *exchange {
 	e, _ := ctx.Value(exchangeKey{}).(*exchange)
 	return e
@@ -87,8 +91,9 @@ func localAddr(c fiber.Ctx) net.Addr {
 	return c.LocalAddr()
 }
 
-// handlerContext is the context of the following handlers: that of the request, with the values of
-// its admission. A stream or a goroutine may use it after the Middleware has returned.
+// handlerContext is the context of the handlers after the Middleware. It is the request's context plus
+// the values of the admission, which httpmw.FromContext and httpmw.SetCost look for. A stream or a
+// goroutine may use it after the Middleware has returned.
 type handlerContext struct {
 	context.Context
 	admission middleware.Admission
@@ -97,7 +102,10 @@ type handlerContext struct {
 
 func (ctx *handlerContext) Value(key any) any {
 	v := ctx.admission.Value(key)
-	// Ask isDetached second, because the Middleware may return while a stream is in this method.
+	// The admission passes other keys on to the request's context, but only until ctx.limits is
+	// detached. After that, ask the request's context directly. Check isDetached after the lookup,
+	// because the Middleware may return in between: a check before the lookup could report false, and
+	// the lookup still find nothing.
 	if v == nil && ctx.limits.isDetached() {
 		return ctx.Context.Value(key)
 	}

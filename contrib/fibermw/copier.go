@@ -11,7 +11,7 @@ import (
 // share a few allocations.
 type copier struct {
 	text  strings.Builder // only appends, so earlier copies stay valid
-	lines []string        // backs the values of headers
+	lines []string        // one array from which addLine cuts the []string of each header
 }
 
 func (c *copier) bytes(b []byte) string {
@@ -26,7 +26,7 @@ func (c *copier) string(s string) string {
 	return c.text.String()[start:]
 }
 
-// address returns addr.String(), which would take three allocations for TCP.
+// address returns the same text as addr.String. For TCP, it avoids the three allocations of that method.
 func (c *copier) address(addr net.Addr) string {
 	tcp, _ := addr.(*net.TCPAddr)
 	ip := tcp.AddrPort()
@@ -37,7 +37,8 @@ func (c *copier) address(addr net.Addr) string {
 	return c.bytes(netip.AddrPortFrom(ip.Addr().Unmap(), ip.Port()).AppendTo(text[:0]))
 }
 
-// addLine is like h.Add. It returns the canonical name, and all lines with that name.
+// addLine adds a copy of a header line to h, like h.Add. It returns the canonical name, and all lines
+// that h now has with that name.
 func (c *copier) addLine(h http.Header, name, line []byte) field {
 	f := field{name: http.CanonicalHeaderKey(c.bytes(name))}
 	if earlier, ok := h[f.name]; ok {

@@ -23,7 +23,8 @@ func Value(key any) httpmw.Key {
 // localKey is the context key for a value of c.Locals.
 type localKey struct{ key any }
 
-// String tells the values apart in warnings and on the admin page.
+// String returns the key's name for warnings and for the admin page. A key that isn't a string is named
+// with its type, so that equal values of different types get different names.
 func (k localKey) String() string {
 	if name, ok := k.key.(string); ok {
 		return name
@@ -46,7 +47,8 @@ func Cost(f func(fiber.Ctx) (tokens int64, err error)) httpmw.CostFunc {
 
 // Func adapts f for httpmw.SkipIf, httpmw.Limits.RuleBy, and wherever else httpmw takes a function of
 // the request. f must be safe for concurrent use, and must not write a response or call Next. It may
-// read the form or the body. A result of type string is copied, so it may be one that Fiber reuses.
+// read the form or the body. A result of type string is copied, so f may return a string such as
+// c.Get(name), whose memory Fiber reuses.
 //
 // The returned function panics for a request that isn't in a [Middleware].
 func Func[T any](f func(fiber.Ctx) T) func(*http.Request) T {

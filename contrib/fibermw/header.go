@@ -8,10 +8,11 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-// responseHeader is the header of Fiber's response in the form of net/http, which httpmw changes.
+// responseHeader is a copy of the header of Fiber's response, as an http.Header. httpmw changes the
+// copy, and store applies the changes to the response.
 type responseHeader struct {
 	fields http.Header
-	loaded []field // fields before the changes
+	loaded []field // one entry for each line at the time of load, to detect changes
 }
 
 func newResponseHeader() *responseHeader { return &responseHeader{fields: http.Header{}} }
@@ -43,7 +44,8 @@ func (h *responseHeader) store(to *fasthttp.ResponseHeader) {
 }
 
 func (h *responseHeader) loadedLines(name string) []string {
-	for _, f := range slices.Backward(h.loaded) { // the last field with a name has all its lines
+	// Each entry holds all lines of its name up to that point, so only the last entry is complete.
+	for _, f := range slices.Backward(h.loaded) {
 		if f.name == name {
 			return f.lines
 		}
@@ -51,7 +53,8 @@ func (h *responseHeader) loadedLines(name string) []string {
 	return nil
 }
 
-// isNamed compares the name of a header, even under fiber.Config.DisableHeaderNormalizing.
+// isNamed reports whether a header's name is want. It ignores case, because names keep their original
+// spelling under fiber.Config.DisableHeaderNormalizing.
 func isNamed(name []byte, want string) bool {
 	return len(name) == len(want) && strings.EqualFold(string(name), want)
 }

@@ -14,7 +14,8 @@ import (
 func canonicalPath(app *fiber.App, path, pattern string) string {
 	config := app.Config()
 	if !config.UnescapePath {
-		path = unescape(strings.ReplaceAll(path, "%2F", "%252F")) // an encoded slash separates nothing
+		// Keep %2F encoded, because the router doesn't take it for a slash.
+		path = unescape(strings.ReplaceAll(path, "%2F", "%252F"))
 	}
 	if !config.CaseSensitive {
 		path = inCaseOf(pattern, path)
@@ -28,8 +29,9 @@ func canonicalPath(app *fiber.App, path, pattern string) string {
 	return path
 }
 
-// inCaseOf returns path spelled like pattern as far as the two agree, and the rest in lower case.
-// Like the router, it changes only ASCII letters.
+// inCaseOf returns path spelled like pattern as far as the two agree, and the rest in lower case. For
+// the pattern "/Users/:id", the path "/USERS/Ann" becomes "/Users/ann". Like the router, inCaseOf
+// changes only ASCII letters.
 func inCaseOf(pattern, path string) string {
 	spelled, agrees := []byte(path), true
 	for i, b := range spelled {
@@ -53,8 +55,9 @@ func lower(b byte) byte {
 	return b
 }
 
-// setPathValues gives r the decoded parameters of the route or the prefix that the Middleware was
-// added to. Fiber knows those of a later route only once that runs.
+// setPathValues gives r the decoded parameters of the route or the prefix that the Middleware was added
+// to. The parameters of a later route are missing, because Fiber parses them only when it runs that
+// route.
 func setPathValues(r *http.Request, c fiber.Ctx) {
 	for _, name := range c.Route().Params {
 		value := strings.Clone(c.Params(name))
@@ -62,7 +65,7 @@ func setPathValues(r *http.Request, c fiber.Ctx) {
 			value = unescape(value)
 		}
 		r.SetPathValue(name, value)
-		if name == "*1" || name == "+1" { // c.Params knows the first wildcard without its number too
+		if name == "*1" || name == "+1" { // as in c.Params, "*" and "+" also name the first wildcard
 			r.SetPathValue(name[:1], value)
 		}
 	}

@@ -24,14 +24,15 @@ import (
 
 // NewServeMux is runtime.NewServeMux with two additions.
 //
-// On every route, a request gets 400 if its X-Forwarded-For has a byte outside of printable ASCII.
-// Such a value is no valid metadata, so the client's address would not reach the server.
+// On every route, a request gets 400 if its X-Forwarded-For has a byte outside of printable ASCII. gRPC
+// doesn't allow such a value in metadata, so the client's address would not reach the server's limits.
 //
 // Responses get the headers RateLimit, RateLimit-Policy and Retry-After, with the values that grpcmw
 // has sent. A denied stream lacks them, because the gateway doesn't read its trailer.
 //
-// All options keep their effect. An error handler from runtime.WithErrorHandler finds the headers set,
-// and also writes the 400, for an error with the code InvalidArgument.
+// All options keep their effect. When an error handler from runtime.WithErrorHandler runs, the rate
+// limit headers are already set. That handler also writes the response for an invalid X-Forwarded-For,
+// and gets an error with the code InvalidArgument for it.
 func NewServeMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {
 	var mux *runtime.ServeMux
 	guard := func(next runtime.HandlerFunc) runtime.HandlerFunc {
@@ -47,7 +48,8 @@ func NewServeMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {
 		copyHeaders(ctx, w.Header())
 		return nil
 	}
-	// The guard comes first, because an option such as WithHealthzEndpoint adds its route at once.
+	// The guard must precede the user's options. A route gets only the middlewares that the mux has when
+	// the route is added, and an option such as WithHealthzEndpoint adds its route at once.
 	first := []runtime.ServeMuxOption{runtime.WithMiddlewares(guard), runtime.WithForwardResponseOption(onResponse)}
 	mux = runtime.NewServeMux(append(first, options...)...)
 	addHeadersToErrors(mux)
@@ -61,13 +63,15 @@ func isInvalidMetadata(value string) bool {
 
 // refuse answers a request with an invalid X-Forwarded-For, in the form of the gateway's other errors.
 func refuse(mux *runtime.ServeMux, w http.ResponseWriter, r *http.Request) {
-	ctx := runtime.NewServerMetadataContext(r.Context(), runtime.ServerMetadata{}) // or older gateways log an error
+	// Older versions of grpc-gateway log an error if the context has no ServerMetadata.
+	ctx := runtime.NewServerMetadataContext(r.Context(), runtime.ServerMetadata{})
 	_, marshaler := runtime.MarshalerForRequest(mux, r)
 	runtime.HTTPError(ctx, mux, marshaler, w, r, status.Error(codes.InvalidArgument, "X-Forwarded-For must be printable ASCII"))
 }
 
-// addHeadersToErrors puts copyHeaders before the error handler of mux. A mux doesn't reveal its error
-// handler, so a copy of the mux keeps it.
+// addHeadersToErrors replaces the error handler of mux with one that calls copyHeaders, and then the
+// original handler. A mux has no method that returns its error handler, so the new handler calls the
+// original one through a copy of the mux.
 func addHeadersToErrors(mux *runtime.ServeMux) {
 	original := *mux
 	runtime.WithErrorHandler(func(ctx context.Context, _ *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
@@ -76,8 +80,9 @@ func addHeadersToErrors(mux *runtime.ServeMux) {
 	})(mux)
 }
 
-// copyHeaders adds the rate limit metadata of a call to h, unless h has those lines. The gateway asks
-// for each message of a stream, and again if the response then fails.
+// copyHeaders adds the rate limit metadata of a call to h. It skips the lines that h already has,
+// because the gateway may call it several times for one response: for each message of a stream, and
+// again if the response then fails.
 func copyHeaders(ctx context.Context, h http.Header) {
 	md, _ := runtime.ServerMetadataFromContext(ctx)
 	for _, name := range []string{"ratelimit", "ratelimit-policy", "retry-after"} {

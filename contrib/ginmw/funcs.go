@@ -67,9 +67,9 @@ func Refused(f func(*gin.Context, httpmw.Refusal)) func(http.ResponseWriter, *ht
 	}
 }
 
-// swapRequest returns the gin.Context of r, and sets its Request to r until restore is called. If
-// the user's function parses the form, the result is thus stored in r, the copy that httpmw passes
-// to the handler.
+// swapRequest returns the gin.Context of r, and sets its Request to r until restore is called. r is the
+// copy of the request that httpmw passes to the handler. If the user's function parses the form, which
+// consumes the body, the form must be stored in r, or the handler would find it empty.
 func swapRequest(r *http.Request) (c *gin.Context, restore func()) {
 	c = contextOf(r).gin
 	previous := c.Request

@@ -9,10 +9,10 @@ import (
 	"github.com/gin-gonic/gin"
 )
 
-// writer adapts gin's ResponseWriter to httpmw. In net/http the first status is final, so httpmw
-// settles the charges in WriteHeader. In gin the status can change until the response begins, so
-// writer withholds it from httpmw until then. Otherwise c.Status(200) followed by c.JSON(401, ...)
-// would be a free password guess.
+// writer adapts gin's ResponseWriter to httpmw. In net/http the first status is final, so httpmw settles
+// the charges in WriteHeader. In gin the status can change until the response begins, so writer
+// withholds the status from httpmw until then. Otherwise, under a limit that counts only failed logins,
+// c.Status(200) followed by c.JSON(401, ...) would be a free password guess.
 type writer struct {
 	gin.ResponseWriter
 	limitWriter http.ResponseWriter // httpmw's wrapper around ResponseWriter
@@ -42,7 +42,7 @@ func (w *writer) hasOutcome(c *gin.Context) bool {
 }
 
 func (w *writer) WriteHeader(status int) {
-	w.statusSet = w.statusSet || status > 0 // gin renders with -1 to keep the status
+	w.statusSet = w.statusSet || status > 0 // gin passes -1 to mean "keep the status"
 	w.ResponseWriter.WriteHeader(status)
 }
 

@@ -14,10 +14,10 @@ const (
 	readWrite
 )
 
-// inTransaction runs statement in a transaction. Every statement needs one, because lib/pq sends a
-// statement and its arguments separately. Outside a transaction, a pooler such as PgBouncer may
-// switch the server connection in between, and then one of the application's statements runs with
-// our arguments.
+// inTransaction runs statement in a transaction. Every statement needs a transaction, because lib/pq
+// sends a statement and its arguments separately. Outside a transaction, a pooler such as PgBouncer may
+// switch the server connection in between. The arguments would then go to a statement that the
+// application has prepared on the other connection.
 func (s *storage) inTransaction(ctx context.Context, mode txMode, statement func(*sql.Tx) error) error {
 	conn, tx, err := s.begin(ctx, mode)
 	if err != nil {

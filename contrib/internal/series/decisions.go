@@ -5,8 +5,9 @@ import (
 	"github.com/shoal-dev/shoal/cluster"
 )
 
-// withZeros adds a zero count for each possible path and outcome that a rule in counted lacks. If a
-// series first appeared with its first denial, rate() and increase() would miss that denial.
+// withZeros returns counted plus a count of 0 for each possible combination of path and outcome that a
+// rule doesn't have yet. Prometheus's rate() and increase() need two samples. If a series first appeared
+// with the value 1, at its first denial, they would miss that denial.
 func withZeros(counted []cluster.DecisionCount) []cluster.DecisionCount {
 	var all []cluster.DecisionCount
 	exists := map[cluster.DecisionCount]bool{}

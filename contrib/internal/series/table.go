@@ -71,8 +71,8 @@ func bucketMetrics() []Metric {
 	}
 }
 
-// perStoreMetric returns a metric with one value for each of the two stores: the regular buckets
-// ("keys") and the local shares ("shares").
+// perStoreMetric returns a metric with two values, told apart by the label store: "keys" for the regular
+// buckets, and "shares" for the buckets of the failure policy LocalShare.
 func perStoreMetric(name, unit string, kind Kind, help string, value func(*cluster.BucketMetrics) int64) Metric {
 	return Metric{
 		Name: name, Unit: unit, Kind: kind, Labels: []string{"store"}, Help: help,
@@ -108,13 +108,15 @@ func memberMetrics() []Metric {
 		counter("shoal.snapshots.unusable", "{snapshot}", "Snapshots that could not be restored.", func(m *Sample) int64 { return m.Snapshots.Unusable }),
 		counter("shoal.panics", "{panic}", "Panics in the limiter.", func(m *Sample) int64 { return m.Panics }),
 		gauge("shoal.certificate.expiry", "s", "Unix time at which the certificate in Config.TLS or the sidecar's -tls-cert expires, or 0 if there is none.", func(m *Sample) float64 {
-			return max(0, float64(m.CertificateExpires.Unix())) // the zero time is before 1970
+			// Without a certificate, the time is zero, and its Unix time is negative.
+			return max(0, float64(m.CertificateExpires.Unix()))
 		}),
 	}
 }
 
-// missingLinks reports 1 for the link to each lost member and missing seed. The label holds the two
-// addresses in sorted order, so that both ends report the same label.
+// missingLinks reports 1 for the link from this replica to each lost member and each missing seed. The
+// label holds the two addresses in sorted order, so that both ends report the same label. The alert
+// ShoalSplit relies on that: after a crash only one end reports the link, and in a split both ends do.
 func missingLinks(m *Sample, add Add) {
 	self, missing := m.Status.Address, slices.Concat(m.Status.LostMembers, m.Status.MissingSeeds)
 	slices.Sort(missing)
@@ -194,7 +196,8 @@ func gauge(name, unit, help string, value func(*Sample) float64) Metric {
 func perPeerGauge(name, unit, help string, value func(cluster.Member) float64) Metric {
 	return Metric{Name: name, Unit: unit, Kind: Gauge, Labels: []string{"peer"}, Help: help, Values: func(m *Sample, add Add) {
 		for _, p := range m.Status.Members {
-			// There may be thousands of askers, and each has series for its own connections.
+			// Skip the reachable members with AskOnly. There may be thousands of them, and each exports
+			// the series for its own connections.
 			isHealthyAsker := p.AskOnly && p.Reachable
 			if !p.Self && !isHealthyAsker {
 				add(value(p), p.Name)
