@@ -17,8 +17,9 @@ const (
 	// balancerName is the X-Served-By value of responses from the balancer itself.
 	balancerName  = "balancer"
 	dashboardPath = "/_shoal/"
-	// maxBodySize is the maximum size of a request body in bytes. A replica discards an unread body
-	// of this size instead of closing the connection, so the balancer always receives the response.
+	// maxBodySize is the maximum size of a request body in bytes. If a replica answers without reading a
+	// body of up to this size, net/http reads and discards the body. For a much larger body it would
+	// close the connection, and the balancer might never receive the response.
 	maxBodySize = 128 << 10
 )
 

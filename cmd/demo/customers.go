@@ -41,12 +41,14 @@ func (c customers) handler(limiter bucket.Limiter) http.Handler {
 	return httpmw.New(limiter, httpmw.KeyFunc(name)).RuleBy(plan).Wrap(http.HandlerFunc(serveResource))
 }
 
-// seedUsage charges a few weeks' worth of requests, spread over the replicas, so that the admin
-// page has something to show.
+// seedUsage charges each customer's seedTokens in equal parts, spread over the replicas, so that the
+// admin page has something to show.
 func (c customers) seedUsage(ctx context.Context, replicas []*replica) error {
 	const requests = 24
 	for _, one := range c.all {
-		// After a visitor's request, the last charge wouldn't fit, and acme would have tokens left.
+		// Reset the usage first. acme's 20 charges of 50 tokens use up the quota of 1000 exactly. If a
+		// visitor had already used 1 token, the 20th charge would be denied, and acme would have 49
+		// tokens left instead of being denied on the admin page.
 		if err := replicas[0].node.Reset(ctx, one.plan, one.name); err != nil {
 			return err
 		}

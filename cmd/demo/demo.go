@@ -42,8 +42,10 @@ const defaultRequestTimeout = 500 * time.Millisecond
 
 // demo runs several replicas and a load balancer in one process.
 type demo struct {
-	config      demoConfig
-	clusterName string // differs in each run, because a replica may find another demo at a port that it knows
+	config demoConfig
+	// clusterName is random. Ports are reused, so a replica may find another demo's replica at an
+	// address that it remembers, and the two must not form a cluster.
+	clusterName string
 	secret      *balancerSecret
 	net         *cutnet.Net
 	balancer    *balancer
@@ -59,7 +61,7 @@ type demo struct {
 	mu            sync.Mutex
 	replicas      []*replica // live replicas, sorted by number
 	leaving       []*replica
-	highestNumber int // of all replicas that have ever started
+	highestNumber int // the highest number that a replica has had so far
 }
 
 // startDemo starts the replicas and the load balancer. On error it leaves nothing running.

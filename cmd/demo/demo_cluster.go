@@ -136,8 +136,9 @@ func (d *demo) Kill(names ...string) error {
 		return err
 	}
 	d.updateBalancer()
-	// Disconnect all killed replicas before closing any, so that they crash together. Otherwise one
-	// of them could still pass another's counts on to a survivor.
+	// Disconnect all killed replicas before closing any node, so that they crash together. Otherwise one
+	// of them could take over another's partitions, and pass those counts on to a survivor, which a real
+	// crash of a zone wouldn't allow.
 	for _, r := range removed {
 		r.cutOff()
 	}
@@ -169,8 +170,8 @@ func (d *demo) remove(names []string, graceful bool) (removed []*replica, err er
 		d.leaving = append(d.leaving, removed...)
 		return removed, nil
 	}
-	// Set killed while holding the lock. Otherwise the dashboard could find a replica gone but not
-	// yet killed, and show it as stopped.
+	// Set killed while holding the lock. Otherwise the dashboard could find that a replica is gone while
+	// its killed flag is still false, and show the replica as stopped.
 	for _, r := range removed {
 		r.killed.Store(true)
 	}

@@ -36,7 +36,8 @@ func (d *demo) runningReplicas() []*replica {
 	return slices.DeleteFunc(d.liveReplicas(), func(r *replica) bool { return r.host.IsFrozen() })
 }
 
-// freezable wraps next so that requests block while the clock is paused. c may be nil.
+// freezable wraps next so that requests block while the replica's clock c is paused. With a nil c,
+// requests never block.
 func freezable(c *clock.Clock, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		clock.WaitWhilePaused(clock.With(r.Context(), c))

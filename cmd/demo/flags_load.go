@@ -19,8 +19,9 @@ const loadUsage = `Usage: demo load [flags]    send load to a server, and check 
 Flags:
 `
 
-// tryURL is the default of -route. The route accepts any limit for any key. Each run adds a suffix
-// to the keys, so that it finds no window that an earlier run has opened.
+// tryURL is the default of -route. The route accepts any limit for any key. Each run adds a random
+// suffix to the keys, so that their buckets are unused. The check of a window limit is exact only if the
+// load's own first request opens the window.
 const tryURL = "/try?limit=" + load.LimitPlaceholder + "&key=" + load.KeyPlaceholder
 
 // runLoad runs "demo load".

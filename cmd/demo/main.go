@@ -104,7 +104,9 @@ func start(ctx context.Context, args []string, stdout, stderr io.Writer) (servic
 		if err != nil {
 			return nil, err
 		}
-		shutdown.IgnoreBrokenPipe() // only here, because the other commands have no counts to hand over
+		// A closed stdout or stderr must not kill a replica before it has handed its counts over. The
+		// other commands have no counts to hand over.
+		shutdown.IgnoreBrokenPipe()
 		return startReplica(ctx, c)
 	}
 	c, err := parseDemo(args, stdout, stderr)

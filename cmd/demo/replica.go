@@ -21,7 +21,8 @@ import (
 // replicaConfig holds the flags of "demo replica".
 type replicaConfig struct {
 	httpAddress string // host:port for clients
-	// Cluster is exported so that fmt can call its methods, which redact the secret.
+	// Cluster is exported, because fmt calls the methods only of exported fields. Printing a
+	// replicaConfig would otherwise bypass the methods of cluster.Config that redact the secret.
 	Cluster   cluster.Config
 	clientKey httpmw.Key        // identifies the client of a request
 	linger    time.Duration     // how long to serve after the replica is no longer ready

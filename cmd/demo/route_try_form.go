@@ -56,8 +56,9 @@ func parseTry(w http.ResponseWriter, r *http.Request) (f tryForm, err error) {
 	return f, err
 }
 
-// parseTryRule parses text into a rule that is named after its limits, so that different limits for
-// one key use different buckets.
+// parseTryRule parses text into a rule that is named after its limits, so that different limits for one
+// key use different buckets. A text that is too long for a name, or has an @, which would name a plan,
+// is replaced with its hash.
 func parseTryRule(text string) (*bucket.Rule, error) {
 	const prefix = "/try"
 	if strings.TrimSpace(text) == "" {

@@ -12,8 +12,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/bounded"
 )
 
-// drainTimeout limits the wait for running requests at shutdown. It also covers the 5 s that
-// net/http waits for a new connection's first request.
+// drainTimeout limits the wait for running requests at shutdown, of which /slow takes the longest. It
+// must also exceed 5 s, because http.Server.Shutdown waits that long for a connection that hasn't sent
+// its first request yet.
 const drainTimeout = maxSlowDuration + time.Second
 
 // server is an HTTP server with one listener.

@@ -73,7 +73,8 @@ func (c continents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
-		// The comparison of hashes takes the same time for every password.
+		// Compare hashes, which have equal lengths, so that the time taken reveals nothing about the
+		// password.
 		got, want := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(Password))
 		if user == "" || subtle.ConstantTimeCompare(got[:], want[:]) == 0 {
 			w.Header().Set("WWW-Authenticate", `Basic realm="continents"`)

@@ -45,8 +45,8 @@ func content(contentType, s string) http.Handler {
 	})
 }
 
-// refuseWith returns a function that answers a denied request with a text. A request that no limit
-// has decided, such as one without a key, gets the cause instead.
+// refuseWith returns a function that answers a denied request with the text denial. A request that was
+// refused because of an error, such as a missing key, gets the error's text instead.
 func refuseWith(denial string) func(http.ResponseWriter, *http.Request, httpmw.Refusal) {
 	return func(w http.ResponseWriter, r *http.Request, why httpmw.Refusal) {
 		answer := denial

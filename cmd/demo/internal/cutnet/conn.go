@@ -59,9 +59,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// waitForHeal waits until no split separates the ends, and returns err. If the deadline passes or
-// the connection is closed in the meantime, it returns os.ErrDeadlineExceeded or net.ErrClosed
-// instead.
+// waitForHeal waits until no split separates the two ends of the connection, and then returns err
+// unchanged. If the read deadline passes or the connection is closed in the meantime, it returns
+// os.ErrDeadlineExceeded or net.ErrClosed instead.
 func (c *conn) waitForHeal(err error) error {
 	for {
 		separated, changed := c.host.net.separated(c.host.name, c.remote)
@@ -110,13 +110,16 @@ func (c *conn) recordReadDeadline(t time.Time) {
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	c.host.waitForThaw() // a frozen node's timers still fire, and may call Close
+	// A frozen node's timers still fire, and may call Close. A stopped process can't close a socket, so
+	// the peer must not notice that before the thaw.
+	c.host.waitForThaw()
 	c.once.Do(func() {
 		close(c.closed)
 		c.host.untrack(c.Conn)
 	})
 	if c.inFlight != nil {
-		return c.Conn.SetReadDeadline(time.Now()) // deliver closes the socket
+		// Only unblock Read. deliver closes the socket once it has written the delayed segments.
+		return c.Conn.SetReadDeadline(time.Now())
 	}
 	return c.Conn.Close()
 }

@@ -107,8 +107,8 @@ type listener struct {
 	closed chan struct{}
 }
 
-// Accept implements net.Listener. On a killed host Accept waits for Close, because the node
-// must not notice the crash.
+// Accept implements net.Listener. On a killed host, Accept waits for Close instead of failing. The
+// node's goroutines still run, and would otherwise react to an error that a crashed process never sees.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		accepted, err := l.Listener.Accept()

@@ -15,8 +15,8 @@
 //     received SIGKILL. The node can't send anything more, so no replica gets a leave message.
 //   - Packets and bytes between zones take half of the round trip. Opening a connection takes no time.
 //
-// Hosts have names. The Net remembers the host of each address, so both ends of a connection
-// are known.
+// A split is defined by the names of hosts, but a socket knows only the address of its other end. So the
+// Net remembers which host uses each address.
 package cutnet
 
 import (

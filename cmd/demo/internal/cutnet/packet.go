@@ -38,8 +38,8 @@ type packetConn struct {
 	closed chan struct{}
 }
 
-// ReadFrom implements net.PacketConn. On a killed host ReadFrom waits for Close, because the node
-// must not notice the crash.
+// ReadFrom implements net.PacketConn. On a killed host, ReadFrom waits for Close instead of failing. The
+// node's goroutines still run, and would otherwise react to an error that a crashed process never sees.
 func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	n, from, err := p.PacketConn.ReadFrom(b)
 	p.host.waitForThaw()

@@ -9,8 +9,8 @@ import (
 // maxChartPoints covers a little over a minute, at five updates per second.
 const maxChartPoints = 64 * 5
 
-// chart holds the points of the last minute, so that a newly opened page can show them. add changes
-// no element, so a copy of the slice stays valid.
+// chart holds the points of the last minute, so that a newly opened page can show them. add never
+// modifies an existing element, so a published copy of the slice can be read without a lock.
 type chart []point
 
 // point is one sample of the chart.
@@ -18,7 +18,8 @@ type point struct {
 	Time   int64 `json:"t"`     // milliseconds since New
 	Began  int64 `json:"began"` // start of the load, in milliseconds since New
 	counts       // since the start of the load
-	// Minute has the counts of the minute before Time, if the chart shows sums.
+	// Minute has the counts of the minute before Time. It is nil if the chart shows rates; see
+	// load.addsUp.
 	Minute *counts `json:"minute,omitempty"`
 }
 
@@ -37,8 +38,8 @@ func (c counts) allAllowed() (sum int64) {
 	return sum
 }
 
-// add adds the point of l at the time now, which counts from epoch. The first point of a load removes
-// the points of earlier loads.
+// add appends a point with the current counts of the load l. now is the time since epoch. The first
+// point of a load removes the points of earlier loads.
 func (c *chart) add(l *load, epoch time.Time, now time.Duration) {
 	p := point{Time: now.Milliseconds(), Began: l.began.Milliseconds(), counts: l.totals(epoch, now)}
 	if len(*c) > 0 && (*c)[0].Began != p.Began {
@@ -53,7 +54,8 @@ func (c *chart) add(l *load, epoch time.Time, now time.Duration) {
 	}
 }
 
-// lastMinute returns the counts of the minute before p, in which the limit allows at most most.
+// lastMinute returns the counts of the minute before p. most is what the limit allows in that minute
+// if the users were idle before it.
 func (c chart) lastMinute(p point, most float64) counts {
 	start := p.Time - time.Minute.Milliseconds()
 	if start <= p.Began || len(c) == 0 {
@@ -65,8 +67,10 @@ func (c chart) lastMinute(p point, most float64) counts {
 	for number, n := range p.Allowed {
 		minute.Allowed[number] = n - before.Allowed[number]
 	}
-	// Tokens that nobody had used were still there, but only as many as the buckets hold. Requests
-	// over the limit, as in a split, used none.
+	// The minute's Most is what the limit has allowed since the load began, minus what was used before
+	// the minute. Unused tokens carry over, but only as many as the buckets hold, so most is the
+	// cap. Requests that passed over the limit, as in a split, took no tokens from later minutes, so
+	// usedBefore doesn't count them.
 	usedBefore := min(before.Most, float64(before.allAllowed()))
 	minute.Most = min(p.Most-usedBefore, most)
 	return minute

@@ -23,9 +23,9 @@ type result struct {
 	Text string `json:"text"`
 }
 
-// runExclusive calls run with mu held, so that commands run one at a time, and publishes the state
-// that results. It logs the line that run returns, if that has a kind. After Close it returns
-// errClosed instead.
+// runExclusive calls run with mu held, so that commands run one at a time, and publishes the state that
+// results. The text of the line that run returns is the answer to the command. If the line has a kind,
+// it also goes into the page's log. After Close, runExclusive returns errClosed without calling run.
 func (d *Dashboard) runExclusive(run func() (line, error)) (any, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -80,7 +80,7 @@ func (d *Dashboard) stop(_ *http.Request, body []byte) (any, error) {
 	})
 }
 
-// freezePeriod is how long a freeze lasts: longer than gossip takes to declare a crashed replica
+// freezePeriod is how long a freeze lasts. It is longer than gossip takes to declare a crashed replica
 // dead.
 const freezePeriod = 8 * time.Second
 
@@ -160,7 +160,7 @@ func (d *Dashboard) split(r *http.Request, _ []byte) (any, error) {
 		if err := d.cluster.Split(); err != nil {
 			return line{}, err
 		}
-		d.endSplitQuota() // of an earlier split, which may not have settled
+		d.endSplitQuota() // stop following the previous split's quota, if its sum is still awaited
 		d.endSplitQuota = quota.start()
 		return line{"split", "network split"}, nil
 	})

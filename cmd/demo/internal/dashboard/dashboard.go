@@ -16,8 +16,8 @@
 // # Data
 //
 // The dashboard observes all replicas and the network every 100 ms, and after each command. What the
-// page says about the cluster follows from these observations (journal.go), and from one quota that
-// it follows through each split (split_quota.go).
+// page says about the cluster follows from these observations (journal.go). In each split, the dashboard
+// also charges a daily quota on both sides, and shows the merged count afterwards (split_quota.go).
 //
 // The page asks for the latest state five times a second. It keeps no request open, because a
 // browser has only six connections to a host for all its tabs.
@@ -91,13 +91,13 @@ type Dashboard struct {
 	// mu is held during a command or a poll, so that no observation sees half of a command.
 	mu       sync.Mutex
 	closed   bool
-	observed observation // by the last poll
+	observed observation // the result of the last poll
 	journal  journal
 	events   events
 	chart    chart
 
 	endSplitQuota func() // stops following the latest splitQuota
-	splitNews     event  // the last line that a splitQuota has told
+	splitNews     event  // the latest log line about a splitQuota
 }
 
 // New returns a Dashboard that polls c until Close is called.
@@ -156,9 +156,9 @@ func (d *Dashboard) run() {
 	}
 }
 
-// poll observes the cluster, logs what has happened, and updates the bound on requests admitted
-// over the limit. It first logs the commands that have just run, so that the durations in the log
-// count from their time. The caller holds mu.
+// poll observes the cluster, logs what has happened, and updates the bound on requests admitted over the
+// limit. commands are the log lines of commands that have just run. They get the same time as the
+// observation, so that a later "after 1.3 s" in the log counts from the command. The caller holds mu.
 func (d *Dashboard) poll(commands ...line) {
 	last, o, now := d.observed, observe(d.cluster), d.now()
 	d.observed = o

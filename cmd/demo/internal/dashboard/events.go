@@ -13,8 +13,8 @@ type event struct {
 	Text string `json:"text"`
 }
 
-// events holds the latest events, oldest first. add changes no element, so a copy of the slice stays
-// valid.
+// events holds the latest events, oldest first. add never modifies an existing element, so a published
+// copy of the slice can be read without a lock.
 type events []event
 
 func (e *events) add(at time.Duration, kind, text string) {

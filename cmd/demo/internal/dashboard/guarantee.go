@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// silenceGap is the longest gap between two degraded admissions that are attributed to the same
-	// period of an owner's silence.
+	// silenceGap is the longest time between two degraded admissions that belong to the same silence of
+	// an owner. After a longer gap, a new silence begins, with its own bound.
 	silenceGap = time.Second
-	// maxSamples keeps one minute of samples. That is enough to estimate what a crash loses,
-	// because older charges have reached the standby.
+	// maxSamples keeps one minute of samples, from which recordCrash estimates what a crash loses. Older
+	// charges have reached the standby.
 	maxSamples = int(time.Minute / pollInterval)
 )
 
@@ -29,8 +29,8 @@ type overshootBound struct {
 	mu      sync.Mutex
 	samples []sample // oldest first
 
-	lastBound  int64         // result of maxOvershoot at the last poll
-	lastGrowth time.Duration // when that result last grew
+	lastBound  int64         // the highest result of maxOvershoot at any poll
+	lastGrowth time.Duration // when lastBound last grew
 	inherited  int64         // see inheritForgottenTokens
 
 	lostCharges    int64 // admissions just before crashes, which standbys may have missed
@@ -81,8 +81,8 @@ func (ob *overshootBound) maxSilenceOvershoot() int64 {
 	return min(ob.silence.admitted, ob.boundFor(promise.SilentOwner, ob.silence.to-ob.silence.from))
 }
 
-// inheritFaults copies from last what can still cause overshoot after the page's counters are
-// reset: an ongoing split, and changes of the members that the cluster hasn't finished.
+// inheritFaults copies from last, the bound of the previous count or load, the faults that can still
+// cause overshoot: an ongoing split, and changes of the members that the cluster hasn't finished.
 func (ob *overshootBound) inheritFaults(last *overshootBound, now time.Duration) {
 	last.mu.Lock()
 	defer last.mu.Unlock()
@@ -92,9 +92,13 @@ func (ob *overshootBound) inheritFaults(last *overshootBound, now time.Duration)
 	}
 }
 
-// inheritForgottenTokens keeps the part of last's bound that the same buckets can still use. over is
-// the part that they have used. A bucket that has forgotten charges has more tokens than the checker
-// expects, and may spend them at any time until it would have refilled anyway.
+// inheritForgottenTokens carries the unused part of last's bound over to ob, when the user presses
+// "Count again". over is how many requests last has counted over the limit.
+//
+// A bucket that has forgotten charges in a fault has extra tokens, and may spend them long after the
+// fault. If last allowed 15 requests over the limit and only 4 have passed, 11 may still pass, and would
+// look like a broken guarantee. The extra tokens no longer matter once an empty bucket would have
+// refilled anyway.
 func (ob *overshootBound) inheritForgottenTokens(last *overshootBound, over int64, now time.Duration) {
 	last.mu.Lock()
 	defer last.mu.Unlock()
@@ -128,7 +132,8 @@ func (ob *overshootBound) observe(now time.Duration, admitted int64, u unity) {
 	}
 }
 
-// recordCrash records a crash. Requests admitted between now-lag and now may not have reached the
+// recordCrash records a crash. admitted is the total of admitted requests so far, and lag is how far the
+// standby's copy may be behind. Requests admitted between now-lag and now may not have reached the
 // standby, so they count as lost.
 func (ob *overshootBound) recordCrash(now time.Duration, admitted int64, lag time.Duration) {
 	ob.mu.Lock()
@@ -155,9 +160,10 @@ func (ob *overshootBound) recordMembershipChange(f promise.Facts) {
 	ob.slackBound += ob.keys * (beyondSlack + promise.Slack.Forgotten(f))
 }
 
-// recordLostCopies records that some buckets start full, because no copy of them was within reach.
-// Partitions report that one by one, so it counts once for each change of the members. What a split
-// alone puts out of reach is in the bound of the split.
+// recordLostCopies records that some buckets start full, because no copy of them was within reach. One
+// crash makes many partitions report such a loss, over several polls, but each key loses its count only
+// once. So the bound grows only once for each change of the members. A loss without such a change comes
+// from a split, whose own bound covers it.
 func (ob *overshootBound) recordLostCopies() {
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
@@ -167,7 +173,8 @@ func (ob *overshootBound) recordLostCopies() {
 	}
 }
 
-// startSplit starts a split, unless one is going on.
+// startSplit records the start of a split, unless a split is going on. The caller holds mu, or is the
+// only user of ob.
 func (ob *overshootBound) startSplit(now time.Duration, cause string) {
 	if ob.splitSince == 0 {
 		ob.splitSince, ob.splitCause = max(now, 1), cause

@@ -11,9 +11,10 @@ import (
 	"github.com/shoal-dev/shoal/ring"
 )
 
-// journal turns a series of observations into lines of the page's log. It knows nothing of the
-// commands. It remembers only the latest change of each replica and of the network, so a later
-// change ends the wait for the outcome of an earlier one.
+// journal turns a series of observations into lines of the page's log, such as "replica-2 has joined,
+// after 1.0 s". It knows nothing of the commands. It remembers only the latest change of each replica
+// and of the network. For example, if a killed replica starts again before the failover has finished,
+// the journal logs the join, and never the failover.
 //
 // It also remembers the stopped and killed replicas, so that the page can start them again. It is
 // not safe for concurrent use.
@@ -29,7 +30,7 @@ type journal struct {
 type record struct {
 	replicaState // as last observed
 	state        state
-	change       change // the replica's start, or its end once that has begun
+	change       change // the replica's start, or later its stop or crash
 	sentAtStop   int64  // OwnershipStatus.Sent before the replica began to leave
 }
 
@@ -65,8 +66,9 @@ func stateOf(r replicaState) state {
 	return joining
 }
 
-// line is an event without its time. Lines of every kind but "effect" also label the chart, so keep
-// their texts short.
+// line is an event without its time. The kind is "effect" for the cluster's reaction to a change, or
+// else names the change, such as "kill". The lines of changes also label the chart, so keep their texts
+// short.
 type line struct{ kind, text string }
 
 func effect(format string, args ...any) line { return line{"effect", fmt.Sprintf(format, args...)} }
@@ -77,7 +79,7 @@ func (c *change) finish(now time.Duration, outcome string) line {
 	return effect("%s, after %s", outcome, formatDuration(now-c.time))
 }
 
-// newJournal returns a journal for which the replicas of o have always been there.
+// newJournal returns a journal that knows the replicas of o, and logs no start for them.
 func newJournal(o observation) journal {
 	j := journal{records: map[int]*record{}}
 	for _, r := range o.replicas {
@@ -122,7 +124,7 @@ func (j *journal) noteEnds(o observation, now time.Duration) (lines []line) {
 		switch {
 		case o.has(r.replicaState), r.state.hasEnded():
 		case r.Killed():
-			// The others have nothing to take over from a replica that owned nothing.
+			// A failover is pending only if the replica owned partitions.
 			r.state, r.change = killed, change{now, r.status.Ownership.Owned > 0}
 		default:
 			if r.state != leaving { // it has left between two observations
@@ -172,9 +174,10 @@ func (j *journal) noteRunning(o observation, now time.Duration) (lines []line) {
 	return lines
 }
 
-// majorityGone explains a slow failover. A replica that reaches only a minority skips the roll call
-// of package membership, and leaves the verdict to gossip. While gossip still counts replicas that
-// ended earlier, it waits for confirmations that nobody is left to give.
+// majorityGone explains a slow failover. Usually the survivors confirm a crash quickly among themselves
+// (the roll call of package membership). A replica that reaches only a minority might be on the small
+// side of a split, so it waits for gossip to declare the crash instead. Gossip is slower still while it
+// lists replicas that ended earlier, because it waits for those replicas to confirm the suspicion.
 const majorityGone = "most replicas are gone, which looks like a split, so the rest wait longer: soon after another crash, 10 s or more"
 
 // reportFailovers reports on the killed replicas whose partitions have no new owners yet. It has one

@@ -14,12 +14,14 @@ import (
 // load is simulated traffic from several users, spread over all replicas as by a load balancer. It
 // calls each replica's node directly, without HTTP.
 type load struct {
-	number  int64
-	form    loadForm
-	limit   bucket.Limit   // limit per user
-	bound   loadtest.Bound // limit to check admissions against; its burst includes the slack
-	rule    *bucket.Rule
-	checker *loadtest.Checker // lives as long as the rule's buckets, so that both have the same tokens left
+	number int64
+	form   loadForm
+	limit  bucket.Limit   // limit per user
+	bound  loadtest.Bound // limit to check admissions against; its burst includes the slack
+	rule   *bucket.Rule
+	// checker models the users' buckets. "Count again" doesn't reset the real buckets, so it must not
+	// reset the checker either.
+	checker *loadtest.Checker
 	users   []string
 	cancel  context.CancelFunc
 
@@ -97,18 +99,19 @@ func (l *load) savedTokens() int64 {
 	return 0
 }
 
-// minChartRate is the lowest rate that the chart shows per second. Below it a single request would
-// be a peak.
+// minChartRate is the lowest limit, in requests per second of all users together, for which the chart
+// shows rates. Under a lower limit, each single request would show as a spike.
 const minChartRate = 20
 
-// addsUp reports whether the chart shows sums instead of rates. A rate says nothing about a limit
-// that lets the requests of many seconds pass at once.
+// addsUp reports whether the chart shows the sums of the last minute instead of rates per second. Rates
+// are misleading under a limit whose burst exceeds one second's tokens. For example, 600/minute lets 600
+// requests pass at once, far above a line at 10 per second.
 func (l *load) addsUp() bool {
 	perSecond := float64(l.limit.Count) / l.limit.Per.Seconds()
 	return l.sustainedRate() < minChartRate || float64(l.limit.Capacity()) > perSecond
 }
 
-// totals returns the counts from the start of the load until now, which counts from epoch.
+// totals returns the counts from the start of the load until now. now is the time since epoch.
 func (l *load) totals(epoch time.Time, now time.Duration) counts {
 	c := counts{Sent: l.sent.Load(), Allowed: map[int]int64{}, Denied: l.denied.Load(), Most: l.maxAllowed(epoch, now)}
 	for number := range l.allowed {
@@ -119,20 +122,22 @@ func (l *load) totals(epoch time.Time, now time.Duration) counts {
 	return c
 }
 
-// mostInAMinute returns how many requests the limit allows in the minute before end, if nobody has
-// used it before.
+// mostInAMinute returns how many requests the limit allows all users in the minute before end, if the
+// users were idle before that minute.
 func (l *load) mostInAMinute(end time.Time) float64 {
 	return float64(len(l.users)) * float64(l.bound.Most(end.Add(-time.Minute).UnixNano()+1, end.UnixNano()))
 }
 
-// maxAllowed returns how many requests the limit allows from the start of the load until now. Both
-// times count from epoch.
+// maxAllowed returns how many requests the limit allows all users from the start of the load until now.
+// now and l.began are times since epoch.
 func (l *load) maxAllowed(epoch time.Time, now time.Duration) float64 {
 	users := float64(len(l.users))
 	if l.addsUp() {
 		return users * float64(l.bound.Most(epoch.Add(l.began).UnixNano(), epoch.Add(now).UnixNano()))
 	}
-	// A rate must be smooth, so the initial bursts count only as fast as the users can spend them.
+	// The page draws the slope of this number as the limit's line. If the users' saved tokens counted at
+	// once, the line would begin with a very tall spike. So they count only as fast as the users send
+	// requests.
 	t := (now - l.began).Seconds()
 	sent, refilled := 1+float64(l.form.Rate)*t, l.sustainedRate()*t
 	return max(refilled, min(sent, users*float64(l.savedTokens())+refilled))
@@ -182,7 +187,8 @@ func (d *Dashboard) sendRequest(l *load, user int, r *Replica, due time.Time) {
 		if decision.Degraded {
 			t.overshootBound.recordDegraded(answered)
 		}
-		// Count the overshoot after its causes, so that the page never shows it above its bound.
+		// Count the overshoot only after the calls above have raised the bound. Otherwise the page could
+		// see an overshoot above its bound, and report a broken guarantee.
 		if l.checker.Admit(user, d.began.Add(asked).UnixNano(), d.began.Add(answered).UnixNano()) {
 			t.over.Add(1)
 		}

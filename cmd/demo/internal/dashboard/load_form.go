@@ -62,7 +62,9 @@ func (f loadForm) parse() (l bucket.Limit, b loadtest.Bound, err error) {
 	case limits[0].Count > maxLimit || limits[0].Burst > maxLimit:
 		return l, b, invalid("limit", "This page takes a count and a burst of up to %d.", maxLimit)
 	}
-	if _, err := limits[0].MarshalText(); err != nil { // unlike that of NewRule, its error names no rule
+	// MarshalText validates the limit. NewRule would too, but its error names a rule that the user never
+	// sees.
+	if _, err := limits[0].MarshalText(); err != nil {
 		return l, b, invalid("limit", "Invalid %s.", strings.TrimPrefix(err.Error(), "bucket: "))
 	}
 	if b, err = loadtest.BoundOf(limits[0]); err != nil {

@@ -36,7 +36,7 @@ func (o observation) plainReplicas() (replicas []Replica) {
 	return replicas
 }
 
-// has reports whether a replica of an earlier observation still runs.
+// has reports whether r, a replica of an earlier observation, still runs in o.
 func (o observation) has(r replicaState) bool {
 	return slices.ContainsFunc(o.replicas, func(other replicaState) bool { return other.Node == r.Node })
 }
@@ -68,13 +68,13 @@ func (o observation) frozenReplica() string {
 	return ""
 }
 
-// unity says how far the replicas are one cluster.
+// unity says whether the replicas form one cluster, and whether that cluster is still changing.
 type unity string
 
 const (
 	split    unity = "split"    // the network is split
 	apart    unity = "apart"    // the network is whole, but some replicas haven't found each other
-	merging  unity = "merging"  // after split or apart, until settled; only journal.unity returns it
+	merging  unity = "merging"  // the replicas were split or apart, and haven't settled; see journal.unity
 	changing unity = "changing" // one cluster, whose members or partitions are changing
 	settled  unity = "settled"  // one cluster, with each partition in its place
 )
@@ -101,7 +101,7 @@ func (o observation) unityOfRunning() unity {
 	return o.unity()
 }
 
-// group is some replicas that the network connects.
+// group is a set of replicas that the network connects: all replicas, or one side of a split.
 type group []replicaState
 
 // side returns the replicas on a side of the split. Without a split, all are on side 0.
@@ -109,7 +109,7 @@ func (o observation) side(side int) group {
 	return slices.DeleteFunc(slices.Clone(o.replicas), func(r replicaState) bool { return o.sides[r.status.Name] != side })
 }
 
-// sideOf returns the replicas on the same side as r, which need not run.
+// sideOf returns the running replicas on the same side of the split as r. r itself may have ended.
 func (o observation) sideOf(r replicaState) group { return o.side(o.sides[r.status.Name]) }
 
 // hasConverged reports whether the replicas list each other and nobody else as members, and every
@@ -146,8 +146,8 @@ func (g group) names() (names []string) {
 	return names
 }
 
-// isUnawareOf reports whether other is missing from r's members. A former replica with other's name
-// has another address.
+// isUnawareOf reports whether other is missing from r's members. It compares the address too, because r
+// may still list a crashed replica that had the same name as other.
 func (r replicaState) isUnawareOf(other replicaState) bool {
 	return !slices.ContainsFunc(r.status.Members, func(m cluster.Member) bool {
 		return m.Name == other.status.Name && m.Address == other.status.Address
@@ -170,8 +170,9 @@ func (o observation) hasTakeoverSince(last observation) bool {
 	return o.hasGrownSince(last, func(r replicaState) int64 { return r.status.Ownership.Forced })
 }
 
-// hasLostCopiesSince reports whether counts may have lost their last copy since the last
-// observation: a replica has found none, or the last replica on a side of the split has ended.
+// hasLostCopiesSince reports whether counts may have lost their last copy since the last observation.
+// That is the case if a replica's Metrics.LostPartitions has grown, or if the last replica on a side of
+// the split has ended.
 func (o observation) hasLostCopiesSince(last observation) bool {
 	for side := range 2 {
 		if o.isSplit() && len(last.side(side)) > 0 && len(o.side(side)) == 0 {

@@ -12,8 +12,9 @@ import (
 )
 
 // The limits of the load refill within seconds, so they can't show what becomes of the counts of a
-// split. A splitQuota can: it is a daily quota that one customer uses before a split and on both
-// sides. The page then shows the count that the cluster has after the split, or why it has none.
+// split. A splitQuota can: it is a daily quota of which one customer uses 200 tokens before a split, 300
+// on side A and 400 on side B. After the split, the page shows the cluster's merged count, which should
+// be 900, or explains why it can't show a count.
 
 // The tokens that the customer takes.
 const (
@@ -21,32 +22,35 @@ const (
 	allTokens                          = tokensBefore + tokensOnA + tokensOnB
 )
 
-// mergeTimeout is how long the page waits for the whole sum, once the cluster has settled.
+// mergeTimeout is how long the page waits for the count to reach allTokens, once the cluster has
+// settled. After that it shows the lower count.
 const mergeTimeout = 5 * time.Second
 
 type splitQuota struct {
 	*Dashboard
 	rule      *bucket.Rule
 	customer  string
-	isCharged bool   // tokensBefore are counted
+	isCharged bool   // the customer has been charged tokensBefore
 	frozen    string // the last replica that was seen frozen, or ""
-	hasEnded  bool   // the log has the last line; mu guards it
+	hasEnded  bool   // the quota's final line is in the log; guarded by Dashboard.mu
 }
 
-// newSplitQuota returns the quota of a new customer. If the cluster has settled, it charges what they
-// use before the split.
+// newSplitQuota returns the quota of a new customer. If the cluster has settled, it charges the customer
+// tokensBefore.
 func (d *Dashboard) newSplitQuota(ctx context.Context) *splitQuota {
 	q := &splitQuota{Dashboard: d, rule: bucket.MustRule("split quota", "1000/day fixed"), customer: d.now().String()}
 	o := q.observe()
 	q.isCharged = o.unity() == settled && q.take(ctx, o.side(0), tokensBefore)
 	if q.isCharged {
-		time.Sleep(2 * promise.CopyDelay) // or only the owner's side would know of the charge
+		// Let the charge reach the standby before the split. Otherwise only the owner's side would know
+		// of it.
+		time.Sleep(2 * promise.CopyDelay)
 	}
 	return q
 }
 
-// start follows the quota in the background. It returns a function that gives up, for the next split.
-// The caller of both holds mu.
+// start runs follow in the background, and logs its result. It returns a function that cancels this
+// work, which the next split calls. The caller must hold mu, both for start and for that function.
 func (q *splitQuota) start() (giveUp func()) {
 	ctx, cancel := context.WithCancel(q.ctx)
 	q.running.Go(func() {
@@ -63,8 +67,9 @@ func (q *splitQuota) start() (giveUp func()) {
 	}
 }
 
-// follow uses the quota on both sides, and returns its count after the split, or why there is none,
-// as a line for the log. It ends early if ctx ends.
+// follow charges the quota on both sides of the split, and waits for the sides to merge. It returns a
+// line for the log with the merged count, or with the reason why there is no count. It ends early if ctx
+// ends.
 func (q *splitQuota) follow(ctx context.Context) string {
 	if !q.isCharged {
 		return "no sum to show: the replicas were still changing when the split began; end it, and split again once they have settled"
@@ -93,8 +98,8 @@ func (q *splitQuota) follow(ctx context.Context) string {
 	return fmt.Sprintf("the customer with 1000/day has used %d + %d + %d, and the cluster has counted %d%s", tokensBefore, tokensOnA, tokensOnB, used, q.explainSum(used, apart, merged))
 }
 
-// explainSum returns the end of a sentence that says why tokens are missing from the sum, or "". The
-// observations are from the split, and from after it.
+// explainSum returns the end of a sentence that says why used, the merged count, is below allTokens, or
+// "" if it isn't. apart is an observation from during the split, and merged is one from after the split.
 func (q *splitQuota) explainSum(used int64, apart, merged observation) string {
 	if used >= allTokens {
 		return ""
@@ -108,8 +113,9 @@ func (q *splitQuota) explainSum(used int64, apart, merged observation) string {
 	case slices.ContainsFunc(apart.replicas, func(r replicaState) bool { return r.Killed() }):
 		return ", because a replica crashed meanwhile, and Shoal adds up only what it is sure of"
 	case q.frozen != "":
-		// If that was the owner, its standby has charged tokensBefore. The owner may have got the same
-		// request before the split, so the merge leaves it out.
+		// If the frozen replica was the key's owner, its standby has charged tokensBefore instead. The
+		// owner may have received the same request before the split. To avoid counting that request
+		// twice, the merge leaves it out.
 		return ", because " + q.frozen + " was frozen meanwhile, and Shoal adds up only what it is sure of"
 	}
 	return ", because Shoal adds up only what it is sure of"
@@ -160,7 +166,7 @@ func (q *splitQuota) observe() observation {
 	return q.observed
 }
 
-// tell shows a line, unless ctx has ended.
+// tell adds a line to the log, unless ctx has ended.
 func (q *splitQuota) tell(ctx context.Context, format string, args ...any) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -169,7 +175,7 @@ func (q *splitQuota) tell(ctx context.Context, format string, args ...any) {
 	}
 }
 
-// end shows the last line, unless there is one already. mu is held.
+// end adds the quota's final line to the log. Later calls have no effect. The caller holds mu.
 func (q *splitQuota) end(text string) {
 	if !q.hasEnded {
 		q.hasEnded = true

@@ -28,13 +28,13 @@ func (d *Dashboard) publish() {
 	d.latest.Store(&pageState{u, d.chart, d.events})
 }
 
-// serveState sends the latest state, without the points and events that the page has already: the
-// parameter t is the time of its last state, and event is the ID of its last event. serveState also
-// starts the load if none is running.
+// serveState sends the latest state, without the points and events that the page has already. The
+// parameter t is the time of the page's last state, and the parameter event is the ID of the page's last
+// event. serveState also starts the load if no load is running.
 func (d *Dashboard) serveState(w http.ResponseWriter, r *http.Request) {
 	d.lastVisit.Store(new(time.Now()))
 	d.ensureLoad()
-	lastTime, _ := strconv.ParseInt(r.FormValue("t"), 10, 64) // a page without them gets everything
+	lastTime, _ := strconv.ParseInt(r.FormValue("t"), 10, 64) // without the parameters, the page gets everything
 	lastEvent, _ := strconv.ParseInt(r.FormValue("event"), 10, 64)
 	s := *d.latest.Load()
 	s.Points = slices.DeleteFunc(append([]point{}, s.Points...), func(p point) bool { return p.Time <= lastTime })

@@ -54,8 +54,9 @@ type Config struct {
 	Route     string         // path and query, with placeholders
 	Limits    []bucket.Limit // limits per key; if nil, they are read from RateLimit-Policy
 	LimitText string         // Limits as text; replaces LimitPlaceholder in Route
-	// HasUnusedKeys says that no other request uses the keys, before or during the load. Otherwise a
-	// window may be open already, so twice its count may pass at once.
+	// HasUnusedKeys says that no other request uses the keys, before or during the load. Without that
+	// promise, a key's window may have begun earlier. It could end just after the load begins, so the
+	// check must allow twice the window's count at once.
 	HasUnusedKeys bool
 	AnyHost       bool // allow targets other than this host
 	JSON          bool // write the report as JSON
@@ -178,7 +179,9 @@ func ask(ctx context.Context, client *http.Client, url string) (a answer, err er
 	return answer{response.StatusCode, strings.Join(response.Header.Values("RateLimit-Policy"), ", "), strings.Contains(string(body), `"degraded":true`)}, err
 }
 
-// Bounds converts limits to bounds for a loadtest.Checker. It fails if a limit can't be checked.
+// Bounds converts limits to bounds for a loadtest.Checker. If it is unknown when a limit's windows
+// begin, the bound is a looser one that holds wherever they begin. Bounds fails if a limit can't be
+// checked.
 func (c Config) Bounds(limits []bucket.Limit) (bounds []loadtest.Bound, err error) {
 	for _, l := range limits {
 		b, err := loadtest.BoundOf(l)
@@ -193,14 +196,15 @@ func (c Config) Bounds(limits []bucket.Limit) (bounds []loadtest.Bound, err erro
 	return bounds, nil
 }
 
-// knowsWindowStarts reports whether the load can tell when the windows of a limit begin, if it has
-// any.
+// knowsWindowStarts reports whether the load can tell when the windows of a limit begin. It is true for
+// a limit without windows. An aligned window follows the server's clock, and any other window begins
+// with a key's first request.
 func (c Config) knowsWindowStarts(l bucket.Limit) bool {
 	switch {
 	case l.Algorithm != bucket.FixedWindow && l.Algorithm != bucket.SlidingWindow:
 		return true
 	case l.Aligned && c.AnyHost:
-		return false // the server has another clock
+		return false // the clock of another host may differ from this one's
 	}
 	return c.HasUnusedKeys || l.Aligned
 }

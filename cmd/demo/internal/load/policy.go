@@ -10,8 +10,9 @@ import (
 )
 
 // parsePolicy parses a RateLimit-Policy header, in the format of IETF draft 11 ("20 per 1
-// second";q=20;w=1) or of earlier drafts (20;w=1). If a policy's name is a limit in Shoal's syntax,
-// the name takes precedence over q and w, because it includes the burst and the algorithm.
+// second";q=20;w=1) or of earlier drafts (20;w=1). q is the count, and w the period in seconds. If a
+// policy's name is a limit in Shoal's syntax, the name takes precedence over q and w, because the name
+// includes the burst and the algorithm.
 func parsePolicy(header string) (limits []bucket.Limit, err error) {
 	for _, item := range split(header, ',') {
 		parts := split(item, ';')

@@ -40,7 +40,8 @@ function show(state) {
   if (reducedMotion()) chart.draw();
 }
 
-// unknown returns what is left of a state when the demo doesn't answer.
+// unknown returns the state to show while the demo doesn't answer: the last state, with the cluster and
+// each replica marked as unknown.
 function unknown(state) {
   return {...state, unity: "unknown", replicas: state.replicas.map(r => ({...r, state: "unknown"})), points: [], events: []};
 }
@@ -56,7 +57,8 @@ async function refresh() {
   if (last) show(state ?? unknown(last));
 }
 
-// The chart moves 30 times a second. With reduced motion it changes only with each update.
+// The chart is drawn 30 times a second, so that it scrolls smoothly. If the user's system asks for
+// reduced motion, the chart is drawn only when a new state arrives.
 let drawn = 0;
 function animate(now) {
   requestAnimationFrame(animate);

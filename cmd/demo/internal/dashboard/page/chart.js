@@ -4,7 +4,7 @@
 import {color, format, prepare, reducedMotion, variable} from "./palette.js";
 import {sum} from "./series.js";
 
-const right = 10, above = 34, below = 24; // pixels around the chart; its labels decide about the left
+const right = 10, above = 34, below = 24; // margins in pixels; the left margin depends on the axis labels
 const labelWidth = 80; // pixels for a label of the time axis
 const tooth = 6; // pixels for one stroke of the zigzag line where the chart is cut off
 
@@ -14,7 +14,9 @@ function roundUp(n) {
   return [1, 1.2, 1.6, 2, 3, 4, 6, 8, 10].map(f => f * power).find(m => m >= n);
 }
 
-// heightNeeded returns how high the chart must be for a point. A flood of denied requests is cut off.
+// heightNeeded returns how many requests the vertical axis must cover for a point. most is what the
+// limit allows. Denied requests count only up to that number, or a flood of them would squeeze the
+// allowed requests flat.
 function heightNeeded({allowed, denied, most}) {
   return Math.max(most, sum(allowed) + Math.min(denied, most));
 }
@@ -40,7 +42,8 @@ export class Chart {
 
   constructor(canvas, series) { Object.assign(this, {canvas, series}); }
 
-  // mark adds events as vertical lines.
+  // mark adds events, such as a kill, as vertical lines. The cluster's reactions ("effect") are only in
+  // the log.
   mark(events) { this.marks.push(...events.filter(e => e.kind !== "effect")); }
 
   draw() {
@@ -66,7 +69,9 @@ export class Chart {
     this.drawMarks(draw, x, left, width - right, height);
     this.drawLimit(draw, points, heights, x, y);
     draw.restore();
-    this.drawLabels(draw, visible, y, Math.max(left, x(points[0].t)), width - right); // on a phone they may cover the axis
+    // The labels are drawn outside the clipped area, because on a phone they need the room of the axis
+    // too.
+    this.drawLabels(draw, visible, y, Math.max(left, x(points[0].t)), width - right);
   }
 
   drawAxes(draw, {x, y, left, width, height, now, span, goal}) {
@@ -112,8 +117,9 @@ export class Chart {
     stack(heights.map(h => h.denied), variable("--muted"), .2);
   }
 
-  // isCutOff reports whether the requests of a point go beyond the top. A load that just fills the
-  // chart isn't cut off, although its rate varies a little.
+  // isCutOff reports whether the requests of a point go beyond the top of the chart. It tolerates 10%,
+  // or the zigzag line would flicker for a load that just fills the chart, and whose rate varies a
+  // little.
   isCutOff({allowed, denied}) { return sum(allowed) + denied > 1.1 * this.top; }
 
   // drawCut draws a zigzag line along the top, wherever the denied requests go beyond it.
@@ -133,13 +139,15 @@ export class Chart {
     draw.restore();
   }
 
-  // drawMarks draws the events. The texts have two rows. A text without room is left out, so the
-  // newest comes first. The texts are drawn last, and hide the lines behind them.
+  // drawMarks draws a vertical line for each event, with its text in one of two rows above the chart. A
+  // text for which neither row has room is left out, so the newest event gets its place first. The texts
+  // are drawn last, and hide the lines behind them. left and edge are the left and the right end of the
+  // chart.
   drawMarks(draw, x, left, edge, height) {
     this.marks = this.marks.filter(e => x(e.t) >= left);
     draw.strokeStyle = variable("--muted");
     const labels = [];
-    const begins = [edge, edge]; // of the leftmost text in each row
+    const begins = [edge, edge]; // for each row, the x at which its leftmost text begins
     for (const e of this.marks.toReversed()) {
       const at = Math.round(x(e.t)) + .5, width = draw.measureText(e.text).width + 10;
       const rowFor = begin => begins.findIndex(next => begin + width <= next + 1);

@@ -7,7 +7,9 @@ const noAnswer = "The demo didn't answer this command.";
 
 document.getElementById("closeError").addEventListener("click", () => { errorBox.hidden = true; });
 
-// command returns nothing, or a failure {error, field}.
+// command sends the command with the given name, and shows an error near the element control. It returns
+// undefined on success, or else the failure {error, field}, where field names an invalid field of the
+// form.
 export async function command(control, name, body = {}) {
   const failure = await post(name, body);
   errorBox.hidden = !failure;
@@ -34,8 +36,8 @@ async function post(name, body) {
   }
 }
 
-// onPress calls act when a button is pressed, but only once for a double click. By the second click
-// the button may mean the opposite, or another button may be in its place.
+// onPress calls act when a button is pressed, but only once for a double click. By the second click,
+// "Split the network" may have become "End the split", or another button may be in its place.
 export function onPress(button, act) {
   let isActing = false;
   button.addEventListener("click", async e => {

@@ -4,7 +4,7 @@ import {setText} from "./palette.js";
 
 const list = document.getElementById("events");
 const most = 60;
-let last = 0; // id
+let last = 0; // the ID of the newest event in the list
 
 export const lastID = () => last;
 

@@ -8,7 +8,8 @@ const $ = id => document.getElementById(id);
 const form = $("load");
 let running = {number: 0, slack: false}; // the load that the form was last filled from
 
-// whole returns a field as a number that the demo can read. The demo checks the range.
+// whole converts the text of a field to an integer from 0 to 1e9, which the demo's JSON decoder accepts.
+// The demo then checks the range, and explains it in its error.
 const whole = text => Math.max(0, Math.min(Math.round(Number(text)), 1e9));
 
 form.addEventListener("submit", async e => {
@@ -17,7 +18,7 @@ form.addEventListener("submit", async e => {
   const {users, rate, limit, slack} = Object.fromEntries(new FormData(form));
   const failure = await command(form, "load", {users: whole(users), rate: whole(rate), limit, slack: Boolean(slack)});
   if (!failure) return;
-  form.elements.slack.checked = running.slack; // a switch shows what is in force
+  form.elements.slack.checked = running.slack; // the load was refused, so show the running load's setting
   const input = form.elements.namedItem(failure.field ?? "");
   if (!input) return;
   input.setAttribute("aria-invalid", "true");
@@ -74,7 +75,8 @@ function title(replicas, unity, sidesDecideAlone) {
 function summary(load, unity, sent) {
   if (unity === "unknown") return "These are its last figures. The page reconnects when the demo runs again.";
   const users = load.users > 1 ? `${format(load.users)} users send` : "A user sends";
-  const isBehind = load.rate >= 100 && sent < .9 * load.rate; // a lower rate is too uneven to tell
+  // Below 100 requests per second, the measured rate varies too much to show that the demo is behind.
+  const isBehind = load.rate >= 100 && sent < .9 * load.rate;
   const requests = isBehind
     ? `${format(Number(sent.toPrecision(2)))} requests per second, because the demo can't keep up with ${format(load.rate)}`
     : `${format(load.rate)} ${load.rate > 1 ? "requests" : "request"} per second`;

@@ -5,7 +5,7 @@ import {color, setText} from "./palette.js";
 
 const $ = id => document.getElementById(id);
 const cards = new Map(); // by name
-const newsTTL = 60; // seconds for which the outcome of a split stays, as on the chart; the log keeps it
+const newsTTL = 60; // seconds for which a split's outcome stays beside the replicas; the log keeps it
 
 export const runs = r => r.state === "ready" || r.state === "joining";
 export const hasEnded = r => r.state === "stopped" || r.state === "killed";
@@ -32,7 +32,8 @@ function newCard(r) {
   return {li, part};
 }
 
-// describe returns the two lines of a card.
+// describe returns the two lines of a replica's card: its allowed requests, and who decides for its
+// keys.
 function describe(r, replicas, series) {
   if (r.state === "unknown") return ["–", "the demo isn't responding"];
   const hasPeer = replicas.some(other => runs(other) && other.side === r.side);

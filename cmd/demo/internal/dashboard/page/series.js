@@ -5,9 +5,11 @@
 import {format, reducedMotion} from "./palette.js";
 
 const minute = 60_000; // milliseconds
-const smoothing = 2000; // a rate is the mean of this time
-const warmUp = 500; // the start of a load, which is in no rate
-const delay = 400; // between the newest point and the right edge, so that the chart moves evenly
+const smoothing = 2000; // a rate is the average over this many milliseconds
+const warmUp = 500; // rates ignore these first milliseconds of a load
+// The chart's right edge lags this many milliseconds behind the demo's clock. So the next point has
+// usually arrived when it is needed, and the chart scrolls evenly.
+const delay = 400;
 const units = {day: 86400, hour: 3600, minute: 60, second: 1}; // in seconds
 const nothing = {sent: 0, allowed: {}, denied: 0, most: 0};
 
@@ -15,7 +17,8 @@ export class Series {
   points = [];
   load = {}; // loadStatus in update.go
 
-  // addsUp is whether the chart shows sums, because a rate would say nothing about the limit.
+  // addsUp is whether the chart shows the sums of the last minute instead of rates; see addsUp in
+  // load.go.
   get addsUp() { return this.load.addsUp; }
 
   // add takes the next point. The first point of another load removes all earlier points.
@@ -26,19 +29,22 @@ export class Series {
     }
     if (p.t <= this.points.at(-1).t) return;
     this.points.push(p);
-    // A window of a second admits its count in one rush, so only whole seconds give its rate.
+    // Average over whole seconds only. A limit such as "50/second fixed" admits its 50 requests at the
+    // start of each second, so an average over 1.5 s would swing between 33 and 67.
     const time = Math.min(smoothing, Math.floor((p.t - p.began - warmUp) / 1000) * 1000);
     if (time > 0) {
       p.rate = difference(p, this.at(p.t - time), 1000 / time);
       for (const earlier of this.points) earlier.rate ??= p.rate;
     }
-    while (this.points[1].t < p.t - minute - 3000) this.points.splice(1, 1); // the first point stays
-    // offset estimates the difference between the clocks of the demo and of the browser.
+    while (this.points[1].t < p.t - minute - 3000) this.points.splice(1, 1); // keep point 0, which marks the load's start
+    // offset estimates the demo's clock minus the browser's clock. A point that arrives late gives too
+    // low a value, so the highest value is kept. It shrinks by 1 ms with each point, in case the clocks
+    // drift.
     const offset = p.t - performance.now();
     this.offset = this.offset === undefined ? offset : Math.max(this.offset - 1, offset);
   }
 
-  // at returns the counts at a time, between two points.
+  // at returns the counts at the time t, interpolated between the two nearest points.
   at(t) {
     let i = this.points.length - 1;
     while (i > 0 && this.points[i].t > t) i--;
@@ -55,7 +61,8 @@ export class Series {
     return reducedMotion() ? last : Math.min(performance.now() + this.offset - delay, last);
   }
 
-  // span returns the time on the chart. It grows until the load is a minute old.
+  // span returns how many milliseconds the chart covers. That grows from 5 s until the load is a minute
+  // old.
   span() { return Math.min(minute, Math.max(5000, this.now() - this.points[0].t)); }
 
   // height returns the numbers at a point: per second, or the sums of the minute before it.
@@ -71,7 +78,8 @@ export class Series {
   // only just started. Answers can lag behind that rate, because requests wait for a silent replica.
   sentPerSecond() { return this.points.at(-1)?.rate?.sent; }
 
-  // amount returns a number of last as a text, with a word such as "allowed".
+  // amount formats n, one of the numbers from last(), with its unit and an optional word: "250/s
+  // allowed" or "500 allowed in a minute".
   amount(n, word = "") {
     if (!this.points.at(-1)?.rate) return "–"; // the load has only just started
     const number = format(Math.round(n));
