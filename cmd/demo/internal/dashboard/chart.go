@@ -54,9 +54,9 @@ func (c *chart) add(l *load, epoch time.Time, now time.Duration) {
 	}
 }
 
-// lastMinute returns the counts of the minute before p. most is what the limit allows in that minute
+// lastMinute returns the counts of the minute before p. idleMost is what the limit allows in that minute
 // if the users were idle before it.
-func (c chart) lastMinute(p point, most float64) counts {
+func (c chart) lastMinute(p point, idleMost float64) counts {
 	start := p.Time - time.Minute.Milliseconds()
 	if start <= p.Began || len(c) == 0 {
 		return p.counts
@@ -68,10 +68,10 @@ func (c chart) lastMinute(p point, most float64) counts {
 		minute.Allowed[number] = n - before.Allowed[number]
 	}
 	// The minute's Most is what the limit has allowed since the load began, minus what was used before
-	// the minute. Unused tokens carry over, but only as many as the buckets hold, so most is the
+	// the minute. Unused tokens carry over, but only as many as the buckets hold, so idleMost is the
 	// cap. Requests that passed over the limit, as in a split, took no tokens from later minutes, so
 	// usedBefore doesn't count them.
 	usedBefore := min(before.Most, float64(before.allAllowed()))
-	minute.Most = min(p.Most-usedBefore, most)
+	minute.Most = min(p.Most-usedBefore, idleMost)
 	return minute
 }
