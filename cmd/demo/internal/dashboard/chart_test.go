@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,6 +54,15 @@ func TestChartOfLongLimits(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestLastMinuteLeavesEarlierRequestsOut(t *testing.T) {
+	before := point{Time: 10_000, counts: counts{Sent: 100, Allowed: map[int]int64{1: 30}, Denied: 60, Most: 40}}
+	now := point{Time: 70_000, counts: counts{Sent: 700, Allowed: map[int]int64{1: 90}, Denied: 600, Most: 100}}
+	want := counts{Sent: 600, Allowed: map[int]int64{1: 60}, Denied: 540, Most: 70}
+	if got := (chart{before}).lastMinute(now, 80); !reflect.DeepEqual(got, want) {
+		t.Errorf("lastMinute() = %+v, want %+v", got, want)
 	}
 }
 
