@@ -52,8 +52,8 @@ func (o *Ownership) HandleCall(_ context.Context, from replica.Incarnation, kind
 // too long, receiveBatch ignores the rest, and the sender repeats the messages.
 func (o *Ownership) receiveBatch(from replica.Incarnation, batch []byte) ([]byte, error) {
 	// The ages in a batch are relative to its arrival, so read the clock now, and not later under the lock.
-	// It does no harm if the time is slightly old by then: the store never lets its time run backwards, and
-	// the Table uses the time only for its delays.
+	// So the Table and the store may get a time that is slightly older than one that they have already
+	// seen. The store never lets its own time run backwards.
 	now := o.Now()
 	messages, err := partition.DecodeBatch(batch, from, o.Self, now)
 	if err := o.SkipUnreadable(err); err != nil {

@@ -86,9 +86,10 @@ func (m merger) nextBranch() (_ *branch, charges []byte) {
 	return &next, usage.Buckets
 }
 
-// hasBranchUnknownTo reports whether s has a branch whose charges the other side lacks. Only such a branch is
-// worth keeping after their merge. For example, A's branch began with a claim an hour before the split. B's
-// side started from a copy with that term, so it knows A's branch, as any third side would.
+// hasBranchUnknownTo reports whether s has a branch with a term of which the other side has no charges at
+// all. Only such a branch is worth keeping after their merge. For example, A's branch began with a claim an
+// hour before the split. B's side started from a copy of that term, so it has some of the branch's charges
+// already, as any third side would. That branch can't be added to any of them, and the result is false.
 func (s *side) hasBranchUnknownTo(other *side, now clock.Instant) bool {
 	if s.branch == nil || now.Sub(s.branch.began) > store.TalliesTTL {
 		return false

@@ -23,8 +23,8 @@ type heldRefunds struct {
 	until   clock.Instant
 }
 
-// mustHoldRefund reports whether c is the refund of an admitted request, and the key's owner is silent, or
-// was silent within the last refundHoldPeriod.
+// mustHoldRefund reports whether c is the refund of an admitted request, and either the key's owner has
+// been silent for shortSilence, or earlier refunds for that owner are still held.
 func (t *Table) mustHoldRefund(c PendingCharge) bool {
 	if c.Refund == nil || !c.Refund.HasReceipt || c.Tokens == 0 {
 		return false
