@@ -9,8 +9,9 @@
 //	reply, effect := q.Receive(viewOfReceiver, m)   // the receiver must install the buckets, and owns them
 //	p.Receive(view, reply)                          // the sender may forget the partition
 //
-// The ring only assigns partitions. Replicas may have different views for a while. Different
-// views delay a transfer, and never make a second owner.
+// The hash ring only says which replica should own a partition: the assigned owner. Each replica computes
+// that from its view, its own list of the members, and views may differ for a while. Different views delay
+// a transfer, and never make a second owner.
 //
 //	state      event                                   next state
 //	None       Transfer received                       Owned
@@ -27,10 +28,10 @@
 // A replica in state Sending repeats the transfer until the receiver answers. The sender never
 // takes the partition back by itself, because the receiver may be the owner.
 //
-// At the first start and after a crash a partition has no owner. Then the assigned owner claims
-// the partition. Every member must consent, must have the same view, and promises to reject
-// older transfers. A change of the view ends the claim. So a single wrong suspicion makes no
-// second owner.
+// At the first start and after a crash a partition has no owner. Then the assigned owner claims the
+// partition. Every member must consent, must have the same view, and promises to reject older transfers. A
+// change of the view ends the claim. So one replica's mistake makes no second owner: if A wrongly takes the
+// owner B for dead and claims the partition, the member C still has B in its view, and refuses.
 //
 // After a network split a partition may have two owners. One of the two sends a transfer, and the
 // receiver merges the two owners' buckets of each key.
@@ -89,8 +90,8 @@ const (
 	OtherView                   // answers Claim: the receiver has a different view
 )
 
-// Message is a request or an answer about one partition, addressed to one incarnation. A restarted
-// replica ignores messages to its predecessor.
+// Message is a request or an answer about one partition, addressed to one incarnation (one run of a
+// replica's process). A restarted replica ignores messages to its predecessor.
 type Message struct {
 	Kind    Kind
 	From    replica.Incarnation

@@ -17,8 +17,9 @@ type Partition struct {
 	sent     Version
 	receiver replica.Incarnation
 	accepted []transfer // the latest accepted transfer from each sender
-	// lastForgotten is the version of the latest accepted transfer whose record was deleted because
-	// its sender departed.
+	// lastForgotten is the version of the latest accepted transfer whose record was deleted because its
+	// sender departed. This replica can't tell whether it has accepted a transfer up to this version, so it
+	// answers Forgotten instead of Rejected. A wrong Rejected would make the sender a second owner.
 	lastForgotten Version
 	claim         *claim // nil if no claim is in progress
 }

@@ -41,8 +41,8 @@ const (
 
 // heartbeatLoop sends an asker's heartbeats, and expires silent contacts, until Close.
 //
-// It counts its own rounds instead of reading the clock. Otherwise a holder that wakes from a pause
-// would suspect all askers at once.
+// It measures a contact's silence by counting its own rounds, not by the clock. Otherwise a pause of this
+// process would count as silence, and a holder that wakes up would suspect all askers at once.
 func (m *Membership) heartbeatLoop() {
 	for m.ctx.Err() == nil {
 		if m.contacts.isEmpty() {
@@ -135,7 +135,9 @@ func (m *Membership) hearOf(state *pb.MemberState) replica.Incarnation {
 		}
 	case state.IsGone:
 		if m.known.isAlive(id) {
-			m.known.confirm(id, s) // record that it was leaving, if so, or it would count as lost
+			// Record the last state, which says whether the replica was leaving. A holder that ends without
+			// that flag counts as lost, that is, as crashed or cut off.
+			m.known.confirm(id, s)
 		}
 		// Mark the replica as ended, but keep sending it heartbeats until its contact expires. The report may
 		// be wrong, because its sender may be cut off itself. The replica's next answer then revives it.

@@ -33,8 +33,8 @@ var (
 // standbys and snapshots, and logs a warning if ctx ends first. The wait also ends if a newer
 // replica takes this replica's name.
 func (o *Ownership) HandOver(ctx context.Context) error {
-	// Save once more, without the partitions that are safe elsewhere. Their old counts in our last
-	// snapshot could otherwise undo a later reset.
+	// Save once more, without the partitions that are safe elsewhere. Otherwise their old counts would stay
+	// in our last snapshot. A restore keeps the larger usage, so those counts could undo a later reset.
 	defer o.SaveAgain()
 	left := partition.Unfinished{Unconfirmed: ring.Partitions}
 	for lastReachable := o.Now(); ; idle.Sleep(ctx, handOverPollInterval) {
@@ -46,7 +46,7 @@ func (o *Ownership) HandOver(ctx context.Context) error {
 		if now.Sub(lastReachable) > noReceiverTimeout {
 			err = errNoReceiver
 		}
-		if latest.IsReplaced { // we are no longer in the view, so keep the numbers from before
+		if latest.IsReplaced { // we are no longer in the view, so latest is meaningless; keep left as it is
 			err = errReplaced
 		} else {
 			left = latest

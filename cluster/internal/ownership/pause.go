@@ -59,9 +59,10 @@ func (o *Ownership) RecordAlive(now clock.Instant) {
 // lastAliveAt returns when the process was last seen running, or 0 if watchdogLoop isn't running.
 func (o *Ownership) lastAliveAt() clock.Instant { return clock.Instant(o.lastAlive.Load()) }
 
-// resume ends a suspension. If only the process was paused, its port has stayed open, the members
-// have kept it, and it simply goes on. If the whole machine was paused, the members may have taken
-// over. Then its partitions become uncertain, and are claimed again or given to their new owners.
+// resume ends a suspension. If only the process was paused, the kernel has kept its port open. The other
+// replicas have then kept it as a member, and it still owns its partitions. If the whole machine was
+// paused, the members may have taken over. Then its partitions become uncertain, and are claimed again or
+// given to their new owners.
 func (o *Ownership) resume() {
 	hasStayed := o.HasStayedMember()
 	o.mu.Lock()

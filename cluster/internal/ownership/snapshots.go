@@ -111,7 +111,9 @@ func (o *Ownership) CopyChanges(maxBytes int) (changes []byte) {
 func (o *Ownership) appendChanges(b []byte, first, end int) (_ []byte, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.collectChanges() // first, or the saved buckets could lack a change that their saved position includes
+	// Collect the changes first, because CopyUnsaved returns only buckets that were collected. Otherwise
+	// the snapshot could lack a change that its position claims to include.
+	o.collectChanges()
 	var saved pb.SavedPartitions
 	now := o.Now()
 	for i := first; i < end; i++ {

@@ -97,8 +97,9 @@ func (s *side) hasBranchUnknownTo(other *side, now clock.Instant) bool {
 	if !other.hasLineage {
 		return true
 	}
-	// One unknown term is enough. We may have joined the branch of B from its standby's copy, and
-	// now merge the slightly later copy of its owner.
+	// One unknown term is enough. Suppose that we have merged the copy of B's standby, and joined B's
+	// branch to ours. Now we merge a slightly later copy from B itself. That copy has B's term but not
+	// ours, and the joined branch is still needed for a third side.
 	t := other.purestTrunk()
 	isUnknown := func(term handoff.Version) bool { return !t.history.hasTerm(term) }
 	return t.horizon <= s.branch.began && slices.ContainsFunc(s.branch.terms, isUnknown)
@@ -115,8 +116,10 @@ func (m merger) canJoinBranches() bool {
 	return !slices.ContainsFunc(theirs.terms, isOurs) && len(ours.terms)+len(theirs.terms) <= maxTerms
 }
 
-// keepReportsIn lowers next.lastReports, so that the reports that the branch of s has charged also count as
-// charged by the branch next. mayShareReport relies on that in a later merge.
+// keepReportsIn lowers next.lastReports, so that the branch next covers all reports that the branch of s
+// has charged. If the branch of s has charged a reporter's reports 8 and 9, next.lastReports is at most 7
+// for that reporter. Otherwise mayShareReport would overlook those reports in a later merge, and a sum
+// could count them twice.
 func (s *side) keepReportsIn(next *branch) {
 	hasCharged := func(reporter replica.Incarnation) bool {
 		return s.lastReports[reporter] > s.branch.lastReports[reporter]

@@ -42,7 +42,7 @@ func (t *Table) holdRefund(c PendingCharge) {
 	t.ledgerSize++
 }
 
-// releaseRefunds queues the refunds that were held back long enough for the next reports.
+// releaseRefunds moves the refunds whose hold has ended into the ledgers, from which they are reported.
 func (t *Table) releaseRefunds() {
 	for owner, held := range t.heldRefunds {
 		if t.healthOf(owner).isSilent() {

@@ -20,8 +20,9 @@ import (
 // A retired copy lacks all charges, refunds and resets since the move. So it is stored apart from
 // the replica's buckets: it decides no request, goes into no snapshot, and delays no shutdown.
 //
-// A rolling deploy stops A and B as soon as C and D are ready, so their copies would end just when
-// they are needed. So a leaving replica passes its copies on to one of the old replicas that stay.
+// A rolling deploy stops A and B as soon as C and D are ready, so their retired copies would vanish just
+// when they are needed. A leaving replica therefore passes its copies on to a member that probably still
+// runs the old release.
 
 // ErrRetiredCopy is the reason for a loss if a claim has found only a retired copy.
 var ErrRetiredCopy = errors.New("only a former holder had a copy")

@@ -62,9 +62,9 @@ func (t *Table) ChooseStandby(i int, now clock.Instant) (waits bool) {
 	defer t.assertInvariants(p)
 	to, isPlanned := p.bestStandby()
 	if to != p.standby.replica {
-		// C has joined, and the ring moves hundreds of standbys from B to C. All those whole copies
-		// at once would crowd out requests, and giving up B early would leave the partition without
-		// a backup. So B keeps getting the changes until it is this partition's turn.
+		// C has joined, and the ring moves hundreds of standbys from B to C. All those whole copies at once
+		// would crowd out requests, and giving up B early would leave the partition without a backup. So B
+		// keeps getting the changes until the outbox for C has room for this partition's whole copy.
 		wouldWait := t.outboxes[to].isCongested(busyOutboxBytes) || t.hasJoinedWithin(to, t.ConnectMargin)
 		if wouldWait && p.canBeStandby(p.standby.replica) {
 			return true

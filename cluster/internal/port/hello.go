@@ -17,10 +17,12 @@ import (
 //
 //	incarnation (8) | clock in ms (8) | tag (16)
 //
-// The tag proves that the sender knows the secret, which a certificate from Config.TLS doesn't prove.
-// The clock lets the receiver compute the age of datagrams, so the clocks of two hosts needn't
-// agree. An attacker on the path can delay a hello. So the receiver assumes that the clock was read
-// at the earliest possible time, and a delay only makes datagrams look older.
+// The tag proves that the sender knows the secret, which a certificate from Config.TLS doesn't prove. The
+// clock lets the receiver compute the age of datagrams, so the clocks of two hosts needn't agree. An
+// attacker on the path can delay a hello. If the receiver compared the hello's clock with the time of
+// arrival, the sender's clock would seem to be behind, and old datagrams would pass as fresh. So the
+// receiver assumes that the clock was read at the earliest possible time, and a delay only makes datagrams
+// look older.
 const helloBytes = incarnationBytes + timeBytes + tagBytes
 
 var (

@@ -10,9 +10,12 @@
 //
 // Each TCP connection is mutual TLS 1.3. The ALPN protocol says whether gRPC or memberlist gets the
 // connection (credentials.go). Both ends check the certificate of the other end (certificate.go,
-// user_tls.go), and begin with a hello (hello.go). Each datagram is sealed for one receiver
-// (datagram.go). All keys are derived from the secret and the name of the cluster (key.go). So gRPC
-// and memberlist get no unauthenticated byte, and two clusters never merge.
+// user_tls.go), and begin with a hello (hello.go). Each datagram is sealed for one receiver (datagram.go).
+// All keys are derived from the secret and the name of the cluster (key.go). So gRPC and memberlist get no
+// unauthenticated byte, and two clusters never merge.
+//
+// An incarnation is one run of a replica's process, identified by a random number. A replica that restarts
+// at the same address is another incarnation, and accepts no datagram that was sealed for its predecessor.
 package port
 
 import (

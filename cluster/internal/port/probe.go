@@ -61,7 +61,9 @@ func (p *Port) Probe(ctx context.Context, address string, incarnation uint64, di
 	case err == nil:
 		return Answered
 	case time.Since(began) >= probeTimeout || ctx.Err() != nil:
-		return Accepted // if we were this slow, a live replica may have timed out and hung up
+		// The handshake has timed out, or was canceled. Even a hang-up proves no crash after so long: this
+		// process may have been so slow that a live replica gave up on the handshake.
+		return Accepted
 	}
 	return Closed
 }

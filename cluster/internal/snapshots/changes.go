@@ -7,8 +7,8 @@ import (
 
 // A replica saves a whole snapshot and, later, all buckets that have changed since that snapshot. Each
 // snapshot of changes replaces the previous one, so a restore needs just the whole snapshot and the latest
-// changes. When the changes have cost as many bytes as the whole snapshot, a new whole one is due.
-// That never writes more than twice as much as the best choice would (the ski rental problem).
+// changes. When all snapshots of changes since the whole snapshot add up to its size, a new whole one is
+// due. That never writes more than twice as much as the best choice would (the ski rental problem).
 
 const (
 	// A whole snapshot is split into parts of about partBytes, of which saveConcurrency are saved

@@ -81,10 +81,11 @@ func (l *loadState) checkKeyMismatch() (found error) {
 // Otherwise its buckets may lack any amount of usage.
 func (s *Saver) IsRestored() bool { return !s.mustReload.Load() && s.isRestored.Load() }
 
-// discardSuperseded discards the snapshots of departed replicas whose buckets were also found in
-// other snapshots, so that a crash loop doesn't fill the storage. Call it only once the members are
-// known. Before that, a live owner looks departed, and discarding its snapshot could lose buckets:
-// it saves them again only after a change, and the other snapshot may be deleted soon.
+// discardSuperseded discards the snapshots of departed replicas whose buckets were also found in other
+// snapshots, so that a crash loop doesn't fill the storage. Call it only once the members are known. Before
+// that, a live owner looks departed, and discarding its snapshot could leave its buckets in no snapshot at
+// all: the owner saves again only after a change, and the other snapshot with those buckets may be deleted
+// soon.
 func (s *Saver) discardSuperseded() {
 	s.discardOrphans(func(n snapshotName) bool { return s.loading.superseded[n] })
 	s.loading.superseded = nil
@@ -98,10 +99,10 @@ func (s *Saver) Reload() {
 	s.wakeMaintain.Send()
 }
 
-// Leave asks the owners, in the background, to save the buckets that were restored from snapshots
-// of departed replicas. Maintain can then delete those snapshots when it ends; if they stayed, a
-// later restore could undo resets. Call Leave once the members are known, and before waiting for
-// the handover of the partitions.
+// Leave asks the owners, in the background, to save the buckets that were restored from snapshots of
+// departed replicas. Maintain can then delete those snapshots when it ends; if they stayed, a later restore
+// would bring back their old counts, and could undo resets. Call Leave once the members are known, and
+// before waiting for the handover of the partitions.
 func (s *Saver) Leave() {
 	s.mustAskOwners.Store(true)
 	s.wakeMaintain.Send()

@@ -7,11 +7,11 @@
 //	s.Run(ctx)            // saves changes until ctx ends
 //	err = s.Finish()      // saves the last changes
 //
-// Each replica saves the partitions that it owns, usually in one blob per interval; see changes.go.
-// Every blob gets a new name, which includes the writer's incarnation. So replicas that share a
-// storage need no lock, and neither do the old and the new process of a deploy. A starting replica
-// loads all snapshots, and package ownership delivers their buckets to the owners. Snapshots that
-// nobody needs any more are deleted.
+// Each replica saves the partitions that it owns, usually in one blob per interval; see changes.go. A blob
+// is one named file or row of the storage. Every blob gets a new name, which includes the writer's
+// incarnation, the random ID of one run of its process. So replicas that share a storage need no lock, and
+// neither do the old and the new process of a deploy. A starting replica loads all snapshots, and package
+// ownership delivers their buckets to the owners. Snapshots that nobody needs any more are deleted.
 //
 // A series is a whole snapshot together with the snapshots of later changes. An orphan is a series
 // whose writer is no longer a member.
