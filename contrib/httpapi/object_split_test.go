@@ -20,7 +20,7 @@ func FuzzObject(f *testing.F) {
 		var want map[string]json.RawMessage
 		isObject := json.Unmarshal([]byte(text), &want) == nil && want != nil
 		if err != nil {
-			isRefusal := strings.Contains(err.Error(), "twice") || strings.Contains(err.Error(), "UTF-8") || len(want) > maxFields
+			isRefusal := strings.Contains(err.Error(), "twice") || strings.Contains(err.Error(), "UTF-8") || strings.Contains(err.Error(), "surrogate") || len(want) > maxFields
 			if isObject && !isRefusal {
 				t.Errorf("parseObject(%q) = %v, want its fields", text, err)
 			}

@@ -26,6 +26,7 @@ func TestSlipsInABody(t *testing.T) {
 			{with(`"cost": 99999999999999999999`), "cost", "out of range"},
 			{with(`"cost": 2, "cost": 0`), "cost", "twice"},
 			{`{"charges": [` + with(`"key": "b"`) + `]}`, "key", "twice"},
+			{`{"rule": "api", "key": "\ud83d"}`, "body", `\ud83d is half of a UTF-16 surrogate pair`},
 			{`{"rule": "api", "key": 7}`, "key", "in quotes, not a number"},
 			{`{"rule": "api", "key": ["a"]}`, "key", "not a list"},
 			{`{"rule": "api"}`, "key", "missing"},
