@@ -21,7 +21,7 @@ func startBalancer(t *testing.T, sidecars []*sidecar, replacements ...string) *s
 	t.Helper()
 	dir, address := t.TempDir(), program.FreeAddress(t)
 	config := balancerConfig(t, "haproxy.cfg", sidecars, append(replacements, "bind :7480", "bind "+address))
-	process, _ := startProcess(t, dir, nil, "haproxy", "-W", "-db", "-n", "2000", "-f", write(t, dir, "haproxy.cfg", config))
+	process, _ := startProcess(t, dir, nil, "haproxy", "-W", "-db", "-f", write(t, dir, "haproxy.cfg", config))
 	program.AwaitPort(t, address)
 	return &sidecar{api: address, process: process}
 }
@@ -32,7 +32,10 @@ func startNginxBalancer(t *testing.T, sidecars []*sidecar, replacements ...strin
 	dir, address := t.TempDir(), program.FreeAddress(t)
 	// The upstream's name becomes the Host, which sidecars without a token must know.
 	config := balancerConfig(t, "nginx.conf", sidecars, append(replacements, "listen 7480", "listen "+address, "upstream shoal", "upstream shop.example", "://shoal", "://shop.example"))
-	process, _ := startProcess(t, dir, nil, program.NginxCommand(t, dir, config)...)
+	// One worker is the worst case for capacity, and a service usually starts with a limit of 1,024 files.
+	config = strings.Replace(config, "worker_processes auto", "worker_processes 1", 1)
+	args := append([]string{"sh", "-c", `ulimit -S -n 1024 && exec "$@"`, "sh"}, program.NginxCommandFor(t, dir, config)...)
+	process, _ := startProcess(t, dir, nil, args...)
 	program.AwaitPort(t, address)
 	return &sidecar{api: address, process: process}
 }
