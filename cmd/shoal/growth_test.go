@@ -114,7 +114,7 @@ func TestMemoryGrowsWithTheFile(t *testing.T) {
 func BenchmarkLargeFiles(b *testing.B) {
 	for name, file := range largeFiles {
 		for job := range fileJobs {
-			for _, n := range []int{1000, 10_000} {
+			for _, n := range []int{300, 3000} {
 				b.Run(fmt.Sprintf("%s/%s/%d", name, job, n), func(b *testing.B) {
 					run := prepareJob(b, job, file(n))
 					b.ReportAllocs()

@@ -10,9 +10,8 @@ import (
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/yamltext"
 )
-
-const maxFileSize = 16 << 20
 
 // Config is a Source with a configuration in the format of envoyproxy/ratelimit. A Config is
 // immutable.
@@ -89,6 +88,9 @@ type Config struct {
 // also applies to a descriptor's own limit. The error joins a *rules.Error, with its line, for each
 // of the first 100 problems. Anything that envoyproxy/ratelimit ignores is not an error; see
 // Config.Warnings.
+//
+// A file's size is bounded as that of a rules file; see [rules.MaxSize]. That leaves room for about 5,000
+// limits. Split a larger file, and use LoadConfig.
 func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Config, error) {
 	b := newBuilder(options)
 	b.addFile(name, data)
@@ -97,8 +99,7 @@ func ParseConfig(name string, data []byte, options ...bucket.RuleOption) (*Confi
 
 // LoadConfig reads all files that match a pattern of filepath.Glob, in the order of their names.
 // It skips directories. A domain may be spread over several files. The errors are those of
-// ParseConfig and of package os. A pattern that matches no file is an error, and so is a file of
-// over 16 MiB.
+// ParseConfig and of package os. A pattern that matches no file is an error.
 func LoadConfig(pattern string, options ...bucket.RuleOption) (*Config, error) {
 	paths, err := filepath.Glob(pattern)
 	if err != nil {
@@ -133,8 +134,8 @@ func readFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("envoyrls: %w", err)
 	case !info.Mode().IsRegular(): // reading a pipe could block
 		return nil, fmt.Errorf("envoyrls: %s is not a regular file", path)
-	case info.Size() > maxFileSize:
-		return nil, fmt.Errorf("envoyrls: %s is over %d MiB; split it", path, maxFileSize>>20)
+	case info.Size() > yamltext.MaxSize:
+		return nil, fmt.Errorf("envoyrls: %s is over %d MiB; split it", path, yamltext.MaxSize>>20)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
 // maxDepth is the maximum nesting depth of descriptors.
@@ -55,10 +56,21 @@ func modeOf(options []bucket.RuleOption) bucket.Mode {
 // addFile parses a file and adds its descriptors to the Config.
 func (b *builder) addFile(name string, data []byte) {
 	b.file = name
-	f, ok := b.decode(data)
-	if !ok {
+	if err := yamltext.CheckSize(data); err != nil {
+		b.errorf(position{}, "%v; split it", err)
 		return
 	}
+	earlierErrors := len(b.errs)
+	if f, ok := b.decode(data); ok {
+		b.addDomain(f)
+	}
+	if len(b.errs) > earlierErrors {
+		b.insertTypo(earlierErrors, data)
+	}
+}
+
+// addDomain adds the descriptors of a decoded file to the Config.
+func (b *builder) addDomain(f file) {
 	b.checkUnknownFields(f.Other)
 	if f.Domain == "" {
 		b.errorf(f.At, "missing domain; add domain: and a name at the start of the file")

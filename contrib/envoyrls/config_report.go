@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/shoal-dev/shoal/contrib/rules"
+	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
 // maxDiagnostics is the maximum number of errors that are kept, and likewise of warnings.
@@ -39,6 +40,18 @@ func (d *diagnostics) warnf(at position, format string, args ...any) {
 
 func (d *diagnostics) newError(at position, format string, args ...any) *rules.Error {
 	return &rules.Error{File: d.file, Line: at.line, Column: at.column, Problem: fmt.Sprintf(format, args...)}
+}
+
+// insertTypo inserts an error at the given index of d.errs, for the first line of the file that has a typo
+// such as a tab. The whole file is searched, because a no-break space in the indentation moves a field
+// to another level, and the YAML library may notice that only many lines later.
+func (d *diagnostics) insertTypo(index int, data []byte) {
+	for number, line := range yamltext.Lines(data) {
+		if typo := yamltext.Typo(line); typo != "" {
+			d.errs = slices.Insert(d.errs, index, error(d.newError(position{line: number}, "this line %s", typo)))
+			return
+		}
+	}
 }
 
 // addYAMLError records each problem in an error from the YAML library.

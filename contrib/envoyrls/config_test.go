@@ -160,6 +160,22 @@ descriptors:
 	}
 }
 
+// The library's own bound is relative to the size of the file, and would accept both files.
+func TestAliasesAreBounded(t *testing.T) {
+	for aliases, isRefused := range map[int]bool{20: false, 50: true} {
+		text := "domain: d\ndescriptors:\n- key: first\n  descriptors: &list\n"
+		for i := range 500 {
+			text += fmt.Sprintf("  - {key: k, value: v%d}\n", i)
+		}
+		for i := range aliases {
+			text += fmt.Sprintf("- {key: k%d, descriptors: *list}\n", i)
+		}
+		if _, err := envoyrls.ParseConfig("c", []byte(text)); (err != nil) != isRefused {
+			t.Errorf("ParseConfig(%d aliases of 500 descriptors) = %v, want it refused: %t", aliases, err, isRefused)
+		}
+	}
+}
+
 func TestNamesOfRules(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	c := config(t, `

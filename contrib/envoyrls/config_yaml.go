@@ -9,6 +9,9 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v4/plugin/loaderlimits"
+
+	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
 // These types mirror the nesting levels of an envoyproxy/ratelimit file. In each, Other collects
@@ -102,11 +105,22 @@ func (d *diagnostics) decode(data []byte) (f file, ok bool) {
 		d.warnf(positionOf(&second), "only the first document is read; write each domain in a separate file")
 	}
 	d.normalize(&first)
-	if err := first.Load(&f, yaml.WithUniqueKeys(false)); err != nil {
+	if err := first.Load(&f, yaml.WithUniqueKeys(false), yaml.WithPlugin(loaderlimits.New(loaderlimits.AliasFunc(checkAliases)))); err != nil {
 		d.addYAMLError("invalid value", err)
 		return f, false
 	}
 	return f, true
+}
+
+// maxAliasedValues bounds the values to which all aliases of a file expand. The library's default allows a
+// small file to expand to hundreds of megabytes.
+const maxAliasedValues = 100_000
+
+func checkAliases(aliasedValues, _ int) error {
+	if aliasedValues > maxAliasedValues {
+		return fmt.Errorf("excessive aliasing: the aliases stand for over %d values; split the file", maxAliasedValues)
+	}
+	return nil
 }
 
 func isBlankDocument(n *yaml.Node) bool {
@@ -115,10 +129,14 @@ func isBlankDocument(n *yaml.Node) bool {
 
 // normalize rewrites n so that our YAML library decodes it like the older library in
 // envoyproxy/ratelimit. The last of several duplicate fields wins, even if it comes from the merge
-// key <<. Field names and dates are decoded as strings.
+// key <<. Field names and dates are decoded as strings. normalize also warns of a key or a value that
+// would match nothing because of an invisible character.
 func (d *diagnostics) normalize(n *yaml.Node) {
 	for _, child := range n.Content {
 		d.normalize(child)
+	}
+	if r, found := yamltext.InvisibleEdge(n.Value); found {
+		d.warnf(positionOf(n), "%.50q begins or ends with the invisible character %U, which is part of the text; remove it", n.Value, r)
 	}
 	if n.Tag == "!!timestamp" {
 		n.Tag = "!!str"

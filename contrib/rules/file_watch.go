@@ -2,6 +2,7 @@ package rules
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"slices"
 	"time"
 
@@ -58,10 +59,21 @@ func (w *watcher) update(found content) {
 	}
 	changed := set.reuseUnchanged(old)
 	f.state.Store(&state{set: set})
-	log.Info("new rules are in force", "rules", len(set.names), "changed", changed, "removed", old.namesNotIn(set))
+	log.Info("new rules are in force", "rules", len(set.names), "changed", abridge(changed), "removed", abridge(old.namesNotIn(set)))
 	if f.options.OnChange != nil {
 		f.options.OnChange(set)
 	}
+}
+
+// maxLoggedNames is how many names of rules a record lists. Formatting all names of a large file would take
+// more memory than loading the file.
+const maxLoggedNames = 100
+
+func abridge(names []string) []string {
+	if len(names) <= maxLoggedNames {
+		return names
+	}
+	return append(names[:maxLoggedNames:maxLoggedNames], fmt.Sprintf("and %d more", len(names)-maxLoggedNames))
 }
 
 // reuseUnchanged replaces each unchanged rule in s with its instance from old. It returns the names

@@ -4,10 +4,9 @@ import (
 	"net/netip"
 	"regexp"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/shoal-dev/shoal/internal/exception"
+	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
 // The ways in which people and other programs write addresses. Keys that only begin with an address,
@@ -35,38 +34,10 @@ func (p *parser) checkKey(f field, rule string) bool {
 		p.errorf(f.key, rule, "the network %v has host bits set; use %v, or the address alone", network, network.Masked())
 		return false
 	}
-	if !exception.Network(f.name).IsValid() && addressLike.MatchString(strings.Map(asSeen, f.name)) {
+	if !exception.Network(f.name).IsValid() && addressLike.MatchString(strings.Map(yamltext.AsSeen, f.name)) {
 		p.errorf(f.key, rule, "invalid address or network; give each exception one address, such as 203.0.113.7, "+
 			"or one network, such as 203.0.113.0/24, without spaces, wildcards, ranges, masks or ports")
 		return false
 	}
 	return true
-}
-
-// asSeen maps a character to what a reader sees: a plain space for any space, and nothing for a
-// formatting character such as U+200B.
-func asSeen(r rune) rune {
-	switch {
-	case unicode.IsSpace(r):
-		return ' '
-	case unicode.Is(unicode.Cf, r):
-		return -1
-	}
-	return r
-}
-
-// isInvisible reports whether r looks like white space or like nothing, but is text to YAML.
-func isInvisible(r rune) bool { return r > unicode.MaxASCII && asSeen(r) != r }
-
-// invisibleEdge returns the first or last character of a name if it is invisible, such as the
-// non-breaking space that a copy from a web page brings along. YAML drops only plain spaces.
-func invisibleEdge(name string) (r rune, found bool) {
-	first, _ := utf8.DecodeRuneInString(name)
-	last, _ := utf8.DecodeLastRuneInString(name)
-	for _, r := range []rune{first, last} {
-		if isInvisible(r) {
-			return r, true
-		}
-	}
-	return 0, false
 }

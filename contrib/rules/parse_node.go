@@ -6,6 +6,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/shoal-dev/shoal/internal/shorten"
+	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
 // expectPlain records an error and returns false if n is an alias or has a tag. Forbidding both
@@ -67,7 +68,7 @@ func (p *parser) fields(n *yaml.Node) iter.Seq[field] {
 			if f.name, ok = p.parseScalar(f.key, ""); !ok {
 				continue
 			}
-			if r, found := invisibleEdge(f.name); found {
+			if r, found := yamltext.InvisibleEdge(f.name); found {
 				p.errorf(f.key, "", "the name begins or ends with the invisible character %U; remove it", r)
 				continue
 			}

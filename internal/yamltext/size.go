@@ -1,0 +1,54 @@
+// Package yamltext examines the text of a YAML file without parsing it. It bounds the memory that
+// parsing will take, and finds typing mistakes that the errors of the YAML library don't name. Rules
+// files and Envoy's configuration share it.
+package yamltext
+
+import (
+	"fmt"
+	"strings"
+)
+
+// MaxSize is the maximum size of a file in bytes, with separatorSize added for each separator.
+const MaxSize = 16 << 20
+
+// separatorSize is the number of bytes that a line break or a punctuation mark adds to the size of a file.
+//
+// The length of a text says little about its memory. The YAML library builds the whole document before
+// anything is validated, and needs about 1 kB for each element of {a,a,a}, which has only 2 bytes of text.
+// Every element begins with a separator or follows one, and so does each limit of a rule, and each level of
+// a rule's name for Envoy. With this weight, no file takes much more than five times MaxSize to parse.
+const separatorSize = 224
+
+// CheckSize returns an error if a file is larger than MaxSize. The error names no remedy, because that
+// depends on the kind of file.
+func CheckSize(data []byte) error {
+	if int64(len(data))+countSeparators(data)*separatorSize > MaxSize {
+		return fmt.Errorf("the file is over %d MiB, with %d bytes of memory for each line break and punctuation mark", MaxSize>>20, separatorSize)
+	}
+	return nil
+}
+
+// separators holds the line break, the indicators of YAML, the dot of its document marker, and the ; and /
+// of rules.
+const separators = "\n-?:,[]{}#&*!|>'\"%.;/"
+
+// countSeparators counts the separators in data. It skips a dash or a dot after a letter or a digit, as in a
+// UUID or an IP address, because there it only continues a word.
+func countSeparators(data []byte) (n int64) {
+	isInWord := false
+	for _, c := range data {
+		continuesWord := isInWord && (c == '-' || c == '.')
+		isInWord = isAlphanumeric(c)
+		if isInWord || continuesWord {
+			continue
+		}
+		if strings.IndexByte(separators, c) >= 0 {
+			n++
+		}
+	}
+	return n
+}
+
+func isAlphanumeric(c byte) bool {
+	return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+}
