@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-dev/shoal/bucket"
+	"github.com/shoal-dev/shoal/internal/rulecheck"
 )
 
 // ErrClosed is returned when Reload is called after Close.
@@ -33,7 +34,12 @@ type Options struct {
 	// OnChange is called with each new set when its rules are in force. The calls never overlap.
 	// OnChange must not call Reload or Close, because Reload and Close wait for OnChange.
 	OnChange func(*Set)
+
+	condition
 }
+
+// condition keeps the embedded field of Options unexported.
+type condition = rulecheck.Condition
 
 // File holds the rules from the last valid version of a file. A File is safe for concurrent use.
 type File struct {
@@ -113,7 +119,7 @@ func (f *File) parse(found content) (*Set, error) {
 	if found.err != nil {
 		return nil, found.err
 	}
-	set, err := Parse(f.path, found.data)
+	set, err := parse(f.path, found.data, f.options.condition)
 	if err != nil {
 		return nil, err
 	}

@@ -68,9 +68,9 @@ func (b *bench) startSidecars(ctx context.Context, s *servers, program string, n
 	apis, operations, peers := addresses[:n], addresses[n:2*n], addresses[2*n:]
 	for i := range n {
 		process := exec.CommandContext(ctx, program, "-rules", filepath.Join(b.dir, "rules.yaml"), "-no-token", "-listen", apis[i], "-ops", operations[i])
-		if n > 1 {
-			process.Env = append(os.Environ(), "SHOAL_BIND="+peers[i], "SHOAL_SEEDS="+strings.Join(peers, ","))
-		}
+		// A single sidecar is a cluster too. Without SHOAL_BIND, it would refuse a -rule with a quota, and the
+		// sidecar of an older checkout would take SHOAL_SNAPSHOTS=off for a directory.
+		process.Env = append(os.Environ(), "SHOAL_BIND="+peers[i], "SHOAL_SEEDS="+strings.Join(peers, ","))
 		if err := b.start(s, process); err != nil {
 			return nil, err
 		}

@@ -115,7 +115,7 @@ func openSidecar(t *testing.T, rules string) (p page, take func(rule, key string
 		t.Fatal(err)
 	}
 	cmd := exec.Command(program.BuildSidecar(t), "-rules", file, "-no-token", "-listen", addresses[0], "-ops", addresses[1])
-	cmd.Env = append(os.Environ(), "SHOAL_ADMIN_PASSWORD="+password)
+	cmd.Env = append(os.Environ(), "SHOAL_ADMIN_PASSWORD="+password, "SHOAL_SNAPSHOTS=off")
 	program.Start(t, cmd)
 	program.AwaitTrue(t, "the sidecar", func() bool { return traffic.HasJoined("http://"+addresses[1], 1) })
 	take = func(rule, key string, cost int) {

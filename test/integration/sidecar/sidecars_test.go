@@ -32,13 +32,13 @@ func startSidecars(t *testing.T, n int, rules string) []*sidecar {
 	return startSidecarsOf(t, program.BuildSidecar(t), n, rules)
 }
 
-// startSidecarWithFlags starts a standalone sidecar with further flags.
+// startSidecarWithFlags starts a standalone sidecar with further flags. Its rules may have quotas.
 func startSidecarWithFlags(t *testing.T, rules string, flags ...string) *sidecar {
 	t.Helper()
 	dir, addresses := t.TempDir(), program.FreeAddresses(t, 2)
 	s := &sidecar{api: addresses[0], operations: addresses[1]}
 	args := []string{program.BuildSidecar(t), "-rules", write(t, dir, "rules.yaml", rules), "-no-token", "-listen", s.api, "-ops", s.operations}
-	s.process, s.stop = startProcess(t, dir, nil, append(args, flags...)...)
+	s.process, s.stop = startProcess(t, dir, []string{"SHOAL_SNAPSHOTS=off"}, append(args, flags...)...)
 	awaitCluster(t, []*sidecar{s})
 	return s
 }
