@@ -38,10 +38,10 @@ type Decision struct {
 	// Limit is the limit or penalty with the longest RetryAfter, if the request was denied.
 	// Otherwise it is the limit with the fewest tokens Remaining, and in a tie the one that is reset later.
 	Limit Limit
-	// Remaining is the number of whole tokens that such a request can still take from Limit, at least
-	// 0. Unlike LimitUsage.Remaining, it excludes the reserve: the tokens that a rule with LowPriority
-	// leaves to other requests. If BySlack is set, or the failure policy Allow has admitted the
-	// request, Remaining is 0, which then means unknown.
+	// Remaining is the number of whole tokens that such a request can still take from Limit, at least 0.
+	// Unlike LimitUsage.Remaining, it excludes the reserve: the tokens that a rule with LowPriority leaves
+	// to other requests. Under a rate limit, Remaining is also 0 if BySlack is set or the failure policy
+	// Allow has admitted the request, and then means unknown.
 	Remaining int64
 	// RetryAfter is the time until the same request can pass, if no other request takes the tokens, and
 	// no override begins or ends. Unless Degraded, the time is exact: one nanosecond earlier, the

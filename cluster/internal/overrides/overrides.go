@@ -5,10 +5,11 @@
 //	id, err := t.Add(override, replaces)
 //
 // An override never changes, except that it can be ended early. So two tables merge by their union,
-// and the result is the same in any order and any number of times, as in a two-phase set (Shapiro
-// and others, Conflict-free Replicated Data Types, 2011). An override that was ended early stays in
-// the table as a tombstone, so that merging an outdated table doesn't bring it back. The tombstone
-// is kept until the override would have expired, unless 1,000 other overrides are ended after it.
+// and the result is the same in any order and any number of times, as in a two-phase set (Shapiro and
+// others, Conflict-free Replicated Data Types, 2011). An override that was ended early stays in the
+// table as a tombstone, so that merging an outdated table doesn't bring it back. The tombstone is
+// kept until a week after the override would have expired, unless 1,000 other overrides are ended
+// after it.
 package overrides
 
 import (

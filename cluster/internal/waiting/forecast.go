@@ -80,11 +80,11 @@ func (f forecast) callInterval() time.Duration { return min(timeFor(f.Limit, f.t
 // jobInterval returns the time between the starts of two jobs. That is callInterval, or less if the
 // bucket has tokens for further calls.
 //
-// Suppose that a fresh quota has 10,000 tokens, which jobs may use as fast as they can. The
-// forecast doesn't show the calls that running jobs have yet to make. If all workers started at
-// once, all jobs would be half done when the quota runs out. So the starts are spaced such that the
-// available tokens would last for releaseInterval, at one token for each job: 0.5 ms apart with
-// 10,000 tokens left, and 0.5 s apart with 10.
+// Suppose that a fresh quota has 10,000 tokens, which jobs may use as fast as they can. The forecast
+// doesn't show the calls that running jobs have yet to make. If all workers started at once, all jobs
+// would be half done when the quota runs out. So the starts are spaced such that the available tokens
+// would last for releaseInterval, if each job made one call. For calls of one token, the starts are
+// at most 0.5 ms apart with 10,000 tokens left, and at most 0.5 s with 10.
 func (f forecast) jobInterval() time.Duration {
 	if f.availableCalls() == 0 {
 		return f.callInterval()
