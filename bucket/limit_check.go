@@ -11,8 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/shorten"
 )
 
-// newAlgorithmNote accompanies advice to change the algorithm, which identifies the buckets of a limit
-// that has no name.
+// newAlgorithmNote is appended to errors that advise another algorithm. The buckets of a limit without
+// a name are identified by its algorithm and period, so following the advice resets the usage of all
+// keys.
 const newAlgorithmNote = " (an unnamed limit starts at zero when its algorithm changes)"
 
 // problems explains what is wrong with the limit, with a remedy. Package limit decides whether a

@@ -15,10 +15,10 @@ const denialFilterTTL = time.Minute
 // charging. Like a Bloom filter, it can have false positives. A key's digest selects a cell, which
 // holds the clock.Instant until which the keys of that cell count as denied.
 //
-// A client is over its limit under one rule, and keeps asking. If TakeAll charged at once, each
-// attempt would hold tokens of the other rules until its refund. The cache of denials can't prevent
-// that, because a flood of other keys evicts its entries. Here keys share cells and nothing is
-// evicted, and a false positive only costs the round trip of a needless peek.
+// Suppose that a client is over its limit under one rule, and keeps asking. If TakeAll charged at
+// once, each attempt would hold tokens of the other rules until its refund. The cache of denials
+// can't prevent that, because a flood of other keys evicts its entries. Here keys share cells and
+// nothing is evicted, and a false positive only costs the round trip of a needless peek.
 type denialFilter [4096]atomic.Int64
 
 func (f *denialFilter) cell(key store.Digest) *atomic.Int64 {

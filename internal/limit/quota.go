@@ -22,11 +22,11 @@ func (p *Part) IsQuota() bool { return p.Spec.Calendar && p.Spec.Count > 0 }
 
 // AsQuota returns the bucket under a calendar limit, with at least the given usage. p must be a quota.
 //
-// A bucket that is under a calendar limit and has that usage already is returned unchanged, because its
-// own count decides what carries over. For example, a key has used 1,300 of 1,000, and then gets a
-// larger quota: 300 still count in the next period, unless a request converts the bucket first. Any
-// other bucket is converted to p. If the usage exceeds the count of p, the bucket gets a count that is
-// as large, so that nothing carries over.
+// If the bucket is under a calendar limit and has that usage already, it is returned unchanged, even if its
+// limit isn't p. Its own limit then decides how many tokens carry over to the next period. For example, a key
+// has used 1,300 of 1,000, and then gets a larger quota: 300 still count in the next period, unless a request
+// converts the bucket first. Any other bucket is converted to p. If the usage exceeds the count of p, the
+// bucket's count is raised to the usage, so that nothing carries over.
 func (b Bucket) AsQuota(p *Part, atLeast int64, t Time) Bucket {
 	used := b.Used(t)
 	if used > 0 && used >= atLeast && b.Part.IsQuota() {

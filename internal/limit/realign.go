@@ -25,8 +25,9 @@ func (p *Part) Realign(s State, step int64, t Time) State {
 		return s
 	}
 	// Let the window end no later than the current one on the new clock. If the clock was a year ahead,
-	// the key would otherwise be locked out for a year. But if the new clock is just before a boundary,
-	// keep the window after that boundary, or its tokens would come back twice.
+	// the key would otherwise be locked out for a year. But the clock may have stepped back just across
+	// a boundary, say from 00:00:05 to 23:59:55. The key's window, which began at midnight, must then
+	// last through the next day. If it ended in 5 s, the key would get that day's tokens twice.
 	grace := min(maxStepBack, f.Per/2)
 	soon := Time{Now: t.Now + grace, Wall: t.Wall + grace}
 	return f.state(used, min(end-step, soon.Now+f.timeLeft(soon)), t)

@@ -1,7 +1,7 @@
 package limit
 
-// This file subtracts and adds buckets, for the merge after a network split. Wherever the result is
-// in doubt, it has the lower usage.
+// This file subtracts and adds buckets, for the merge after a network split. Wherever the result is in
+// doubt, it has the lower usage, so that no key is denied for tokens that it never used.
 
 // summable is an Algorithm whose states can be subtracted and added.
 type summable interface {
@@ -146,6 +146,6 @@ func (l *slidingLog) plus(s, other State, t Time) State {
 	return l.AddLate(s, other, l.Used(other, t), t)
 }
 
-// IsLargeStep reports whether a step of the wall clock shifts the limit's windows too far for
-// Minus.
+// IsLargeStep reports whether a step of the wall clock, in nanoseconds, shifts the limit's windows so
+// far that Minus could take a window and its earlier copy for two different windows.
 func (p *Part) IsLargeStep(step int64) bool { return max(step, -step) > p.Spec.maxShift() }

@@ -41,7 +41,8 @@ func (g *gcra) Charge(s State, n int64, t Time) State {
 	return g.state(g.add(timeToFull(s, t.Now), g.refillTime(n)), t.Now)
 }
 
-// AddLate adds n tokens, minus the fraction of a token that late has already refilled.
+// AddLate adds n tokens. The usage of late is rounded up to whole tokens, so a fraction of one of
+// them may have come back already. That fraction isn't charged.
 func (g *gcra) AddLate(s, late State, n int64, t Time) State {
 	if n == 0 {
 		return s
@@ -62,7 +63,9 @@ func (g *gcra) Refund(s State, n int64, r Receipt, t Time) State {
 		return s
 	}
 	back, most := g.refillTime(n), g.refillTime(r.Tokens)
-	// Subtract refillTime · Age/T, computed as tokens · Age/burst to avoid the rounded T.
+	// Subtract the part of the charge that counts as refilled, which is most · Age/T. That equals
+	// the tokens of the charge · Age/burst. This form avoids T, which is rounded to whole
+	// nanoseconds.
 	most.nanos -= mulDivCeil(g.used(most), int64(r.Age), g.burst)
 	if most.nanos < back.nanos {
 		back = most

@@ -67,7 +67,8 @@ func (sh *shard) recordDecrease(id Digest) {
 	}
 }
 
-// RecordDecrease records an attempt to lower the usage of a key. Decide records its own.
+// RecordDecrease records an attempt to lower the usage of a key. It isn't needed for a request that is
+// passed to Decide, which records the attempt itself.
 func (s *Store) RecordDecrease(d Digest, now clock.Instant) {
 	sh := s.shard(d.Partition())
 	sh.lockAt(now)

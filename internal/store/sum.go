@@ -15,8 +15,8 @@ type DatedCopy struct {
 }
 
 // Minus returns a copy, made now, of the tokens that were charged between the copy base and the later copy
-// c. If part of either copy is unreadable, the result is empty. Otherwise all tokens of a bucket that is
-// missing from the base would count as new charges.
+// c. If part of either copy is unreadable, the result is empty, because all tokens of a bucket that is
+// missing from the base would wrongly count as new charges.
 func (s *Store) Minus(partition int, c, base DatedCopy, now clock.Instant) []byte {
 	buckets, isWhole := s.decodeBuckets(partition, c)
 	bases, hasWholeBase := s.decodeBuckets(partition, base)

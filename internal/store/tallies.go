@@ -10,8 +10,10 @@ import (
 // TalliesTTL is how long the store keeps Tallies.
 const TalliesTTL = 24 * time.Hour
 
-// Tallies are copies of a partition from which a merge computes what each side of a network split
-// has charged. Package partition explains them.
+// Tallies are copies of a partition from which a merge computes what each side of a network split has
+// charged. Base has the buckets from which this side's new charges are measured. Branch has the charges
+// that the side made before that, since it took the partition over. Trunk has its usage from before it
+// merged a snapshot of the other side. See lineage.go in package partition.
 type Tallies struct {
 	Base, Branch, Trunk []byte
 	Made                clock.Instant

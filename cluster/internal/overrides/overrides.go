@@ -288,9 +288,9 @@ func (t *Table) prune() {
 	}
 }
 
-// trimTo keeps at most n of the entries that satisfy isChosen, dropping those that end first.
-// Expired entries are dropped before all others: unlike an override that was ended early, an
-// expired one can't be revived by merging an outdated table.
+// trimTo keeps at most n of the entries that satisfy isChosen, dropping those that end first. Expired
+// entries are dropped before all others. If an outdated table brings one of them back, it is still
+// expired. But an override that was ended early would be in force again.
 func (t *Table) trimTo(n int, isChosen func(Entry) bool) (dropped int) {
 	if t.count(isChosen) <= n {
 		return 0

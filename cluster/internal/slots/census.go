@@ -14,10 +14,11 @@ import (
 )
 
 // When an owner crashes, the next owner must learn which requests are running, or it would grant
-// their slots again. Each member that can own partitions sends its counts along with its consent to
-// the new owner's claim. AskOnly replicas take no part in claims, so the new owner asks each of
-// them for its counts. That is called a census, and the owner grants no slot until it ends. If the
-// owner hands the partition over in the meantime, the next owner repeats the census.
+// their slots again. The next owner claims the partition by asking every member that can own
+// partitions for its consent, and each of them sends its counts of running requests along with that
+// consent. AskOnly replicas take no part in claims, so the new owner asks each of them separately
+// for its counts. That is called a census, and the owner grants no slot until it ends. If the owner
+// hands the partition over in the meantime, the next owner repeats the census.
 
 // CensusTimeoutFactor is the timeout of a census call, as a multiple of Config.Timeout. The call
 // may have to connect to a slow replica first. A replica that stays silent for longer is taken to

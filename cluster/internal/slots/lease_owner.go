@@ -13,9 +13,9 @@ import (
 )
 
 // The owner forwards each change of a lease to the partition's standby, and sends all leases of the partition
-// to a new standby. When a partition is handed over, its leases go with it. After a crash, every member sends
-// its leases along with its consent to the new owner's claim. So the new owner gets the standby's copy, even
-// if it wasn't the standby itself.
+// to a new standby. When a partition is handed over, its leases go with it. After a crash, the next owner asks
+// every member for its consent to take the partition over, and each member sends the leases that it has along
+// with its consent. So the new owner gets the standby's copy, even if it wasn't the standby itself.
 
 const (
 	// placementInterval is how often a replica checks whether a partition has a new standby that needs its
@@ -259,8 +259,9 @@ func (t *Table) sendCopies(standby replica.Incarnation) {
 			t.sleep(copyInterval)
 			continue
 		}
-		// Pause before forgetStandby, which makes the next change send all leases of its partition. While calls
-		// to the standby fail at once, every single change would otherwise do so.
+		// Pause before forgetStandby, which makes the next change send all leases of its partition. If calls to
+		// the standby fail at once, then without the pause every single change would put all those leases into
+		// the outbox again.
 		t.sleep(copyRetryDelay)
 		t.forgetStandby(standby)
 	}

@@ -23,11 +23,12 @@ import (
 
 const (
 	// maxStartDelay is about the longest time that a job waits for its start. Job queues release
-	// postponed jobs in batches, every 5 s, and the jobs of one batch must keep the provider busy
-	// until the next batch.
+	// postponed jobs in batches, every 5 s. The jobs of one batch must keep the provider busy until
+	// the next batch, so their starts are spread over a little more than that time.
 	maxStartDelay = 6 * time.Second
 	// maxReturnDelay is how far ahead the returns of jobs are booked. A postponed job can't be
-	// recalled, so this is also how long a backlog takes to notice a higher limit.
+	// recalled, so after the limit is raised, the jobs may keep returning at the old rate for this
+	// long.
 	maxReturnDelay = 5 * time.Minute
 	// minJobDelay and maxJobDelay bound the delay of a postponed job. The job comes back within an
 	// hour even if a monthly quota is used up, because an operator may raise or reset the quota.
