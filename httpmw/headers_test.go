@@ -147,8 +147,10 @@ func TestFieldsMatchTheDecision(t *testing.T) {
 			Allowed:    rapid.Bool().Draw(t, "allowed"),
 			Limit:      rapid.SampledFrom(rule.Limits()).Draw(t, "limit"),
 			Remaining:  drawCount(t, "remaining"),
-			RetryAfter: drawWait(t, "retry after"),
 			ResetAfter: drawWait(t, "reset after"),
+		}
+		if !d.Allowed {
+			d.RetryAfter = drawWait(t, "retry after")
 		}
 		h := http.Header{}
 		httpmw.SetHeaders(h, rule, d)

@@ -43,14 +43,17 @@ type answer struct {
 	retryAfter string
 	showsLimit bool
 	limits     string // the RateLimit field
+	reset      string // the seconds in X-RateLimit-Reset, or in its equivalent; empty for gRPC
 }
+
+var resetField = httpmw.XFields{Reset: "X-RateLimit-Reset", Delta: true}
 
 func answerOf(w *httptest.ResponseRecorder) (answer, error) {
 	if w.Code >= 300 && w.Code != http.StatusTooManyRequests {
 		return answer{}, fmt.Errorf("%d %s", w.Code, w.Body)
 	}
 	h := w.Header()
-	return answer{w.Code == http.StatusTooManyRequests, h.Get("Retry-After"), h.Get("RateLimit")+h.Get("RateLimit-Policy") != "", h.Get("RateLimit")}, nil
+	return answer{w.Code == http.StatusTooManyRequests, h.Get("Retry-After"), h.Get("RateLimit")+h.Get("RateLimit-Policy") != "", h.Get("RateLimit"), h.Get(resetField.Reset)}, nil
 }
 
 // header returns the headers with the values of the request.
@@ -69,7 +72,7 @@ func (r request) http(target string) *http.Request {
 }
 
 func httpLimits(w *world, r request) *httpmw.Limits {
-	limits := httpmw.New(w.limiter(), httpmw.TrustHops(1))
+	limits := httpmw.New(w.limiter(), httpmw.TrustHops(1), httpmw.Responses{X: resetField})
 	for _, c := range r.charges {
 		var options []httpmw.Option
 		if c.by != address {
@@ -177,11 +180,11 @@ func viaGRPC(w *world, r request, serve func()) (answer, error) {
 	if err != nil && status.Code(err) != codes.ResourceExhausted {
 		return answer{}, err
 	}
-	return answer{err != nil, cmp.Or(response.Get("retry-after")...), len(response.MD) > 0, cmp.Or(response.Get("ratelimit")...)}, nil
+	return answer{err != nil, cmp.Or(response.Get("retry-after")...), len(response.MD) > 0, cmp.Or(response.Get("ratelimit")...), ""}, nil
 }
 
 func (w *world) api() http.Handler {
-	api, err := httpapi.New(w.node, httpapi.Options{Rule: w.rules.Rule, NoToken: true})
+	api, err := httpapi.New(w.node, httpapi.Options{Rule: w.rules.Rule, NoToken: true, X: resetField})
 	w.must(err)
 	return api
 }
@@ -295,6 +298,9 @@ func viaEnvoy(w *world, r request, serve func()) (answer, error) {
 	}
 	for _, s := range response.Statuses {
 		a.showsLimit = a.showsLimit || s.CurrentLimit != nil
+		if s.CurrentLimit != nil {
+			a.reset = fmt.Sprint(s.DurationUntilReset.Seconds)
+		}
 	}
 	if a.isDenied {
 		return a, nil

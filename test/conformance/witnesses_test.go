@@ -392,7 +392,9 @@ func (s *trial) judgeTie(t testimony, first item) {
 	for _, a := range tied {
 		last = max(last, ceilSeconds(a.latest.ResetAfter))
 	}
-	if got := number(t.header.Get("X-RateLimit-Reset")); s.frontend != "grpcmw" && got != last {
+	got := number(t.header.Get("X-RateLimit-Reset"))
+	isNextToken := first.parameter("r") == 0 && got > 0 && got < last // after a debt; obey checks that it isn't early
+	if s.frontend != "grpcmw" && got != last && !isNextToken {
 		s.Errorf("X-RateLimit-Reset: got %d, want %d", got, last)
 	}
 	isNamed := func(a *nodeAnswer) bool {

@@ -112,6 +112,16 @@ func TestWrapperSeesOnlyTheCharges(t *testing.T) {
 	}
 }
 
+// The middleware asks the node when a debt is paid, and the wrapper sees only the charge of the debt.
+func TestWrapperSeesNoPeekForHeaders(t *testing.T) {
+	scenario{rules: "rules: {site/user: 2/hour fixed}", run: func(w *world) {
+		seen := &audit{Limiter: w.node}
+		w.wrapper = seen
+		w.expectMoreIn(ann.costingAfterwards(4), "7200")
+		seen.expect(w, "Take site/user ann 1", "Settle 4")
+	}}.runAgainst(t, "httpmw")
+}
+
 // route serves a request of Ann under the rule that choose returns. handler reports whether the login
 // has succeeded. With countsFailures, the limit has the option OnlyStatus.
 type route func(ctx context.Context, choose func() *bucket.Rule, countsFailures bool, handler func() bool)

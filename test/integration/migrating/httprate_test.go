@@ -64,7 +64,7 @@ func TestHttprateDifferences(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		a, b := get(old, "/").Header(), get(shoal, "/").Header()
 		expect(t, "60 946684860", a.Get("Retry-After"), a.Get("X-RateLimit-Reset"))
-		expect(t, "21 946684915", b.Get("Retry-After"), b.Get("X-RateLimit-Reset"))
+		expect(t, "21 946684861", b.Get("Retry-After"), b.Get("X-RateLimit-Reset"))
 	})
 	simulate(t, "keys", func(t *testing.T, node *cluster.Node) {
 		failing := func(*http.Request) (string, error) { return "", errors.New("no user") }
