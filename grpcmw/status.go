@@ -48,7 +48,7 @@ func undecidedStatus(err error) error {
 
 // deniedStatus returns the status for a denied call.
 func (req *request) deniedStatus(d *middleware.Denial) error {
-	longest := &req.Charges[d.Index].Decision
+	longest := &req.Checks[d.Index].Decision
 	limit := longest.Limit
 	if d.ExceedsCapacity {
 		return status.Errorf(codes.InvalidArgument, "the call costs more than the limit %q ever allows, which is %d; the call can never pass, so ask for less", limit, limit.Capacity())
@@ -75,7 +75,7 @@ func (req *request) deniedStatus(d *middleware.Denial) error {
 // quotaFailure names the rules and limits that denied the call.
 func (req *request) quotaFailure() *errdetails.QuotaFailure {
 	f := &errdetails.QuotaFailure{}
-	for _, c := range req.Charges {
+	for _, c := range req.Checks {
 		if c.IsDenied() {
 			f.Violations = append(f.Violations, &errdetails.QuotaFailure_Violation{Subject: c.Rule.Name(), Description: c.Decision.Limit.String()})
 		}

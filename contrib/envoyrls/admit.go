@@ -92,7 +92,7 @@ func (s *Service) charge(ctx context.Context, descriptors []descriptorState) adm
 		return admission{descriptors: descriptors}
 	}
 	for i, desc := range limited {
-		decided := req.Charges[i]
+		decided := req.Checks[i]
 		desc.Rule, desc.decision, desc.isLimitHidden = req.RuleInForce(decided), decided.Decision, !req.IsShown(decided)
 		if !decided.Decided {
 			desc.err = errSkipped

@@ -20,7 +20,7 @@ type limitHeaders struct {
 
 // headersOf returns the headers for a request with its denial, if any.
 func (a *api) headersOf(req *middleware.RemoteRequest, denial *middleware.Denial) (h limitHeaders) {
-	for c, rule := range req.ShownCharges(denial) {
+	for c, rule := range req.ShownChecks(denial) {
 		d := *c.LatestDecision()
 		d.ResetAfter = ratelimitfields.TimeLeft(d.ResetAfter, c.Age()) // a request to /auth may have queued
 		h.add(rule, &d, a.options.X)

@@ -102,7 +102,7 @@ func TestRetryAfterIncludesPenalties(t *testing.T) {
 		s.want(s.wrap(respond, abuse, route), call{}, ok)
 		for _, want := range []time.Duration{time.Minute, time.Hour} {
 			req, d, _ := s.admit(call{}, abuse, route)
-			if got := req.Charges[d.Index].Decision.RetryAfter; got != want {
+			if got := req.Checks[d.Index].Decision.RetryAfter; got != want {
 				s.t.Errorf("RetryAfter is %v, want %v", got, want)
 			}
 		}

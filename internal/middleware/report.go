@@ -61,7 +61,7 @@ func (r Report) IsNearerToDenial(other Report) bool {
 }
 
 // report returns the decision of c.
-func (c *Charge[R]) report() Report { return Report{c.Rule, c.Key, &c.Decision} }
+func (c *Check[R]) report() Report { return Report{c.Rule, c.Key, &c.Decision} }
 
 // NearestToDenial returns the decision that is nearest to a denial among all middlewares in ctx. A
 // penalty counts only if it would deny. ok is false if no limit decided the request.
@@ -71,7 +71,7 @@ func NearestToDenial[R any](ctx context.Context) (nearest Report, ok bool) {
 
 func (req *Request[R]) nearestToDenial() (nearest Report, ok bool) {
 	for ; req != nil; req = req.outer {
-		for _, c := range req.Charges {
+		for _, c := range req.Checks {
 			isIdlePenalty := c.Limit.IsPenalty && !c.Decision.WouldDeny
 			if !c.Decided || isIdlePenalty {
 				continue
@@ -123,7 +123,7 @@ func (req *Request[R]) admitAndTrace() (*Denial, error) {
 	var report Report
 	switch {
 	case denial != nil:
-		report = req.Charges[denial.Index].report()
+		report = req.Checks[denial.Index].report()
 	case err == nil:
 		report, _ = req.nearestToDenial()
 	}

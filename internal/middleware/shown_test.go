@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestShownCharges(t *testing.T) {
+func TestShownChecks(t *testing.T) {
 	simulate(t, "three limits", func(s *service) {
 		limits := []limit{newLimit("tight", "1/hour"), newLimit("hidden", "1/hour; mode shadow"), newLimit("loose", "9/hour")}
 		for _, want := range [][]string{{"tight", "loose"}, {"tight", "loose", "tight"}} { // a denial is repeated
@@ -14,14 +14,14 @@ func TestShownCharges(t *testing.T) {
 				s.t.Fatal(err)
 			}
 			var got []string
-			for _, rule := range req.ShownCharges(denial) {
+			for _, rule := range req.ShownChecks(denial) {
 				got = append(got, rule.Name())
 			}
 			if !slices.Equal(got, want) {
-				s.t.Errorf("ShownCharges(%v) = %q, want %q", denial, got, want)
+				s.t.Errorf("ShownChecks(%v) = %q, want %q", denial, got, want)
 			}
-			if nearest := req.ShownChargeNearestToDenial().Rule.Name(); nearest != "tight" {
-				s.t.Errorf("ShownChargeNearestToDenial() is %q, want tight", nearest)
+			if nearest := req.ShownCheckNearestToDenial().Rule.Name(); nearest != "tight" {
+				s.t.Errorf("ShownCheckNearestToDenial() is %q, want tight", nearest)
 			}
 		}
 	})

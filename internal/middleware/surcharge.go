@@ -8,7 +8,7 @@ package middleware
 // and the surcharges are refunded.
 
 // fullCost returns the estimated cost of c together with its bases.
-func (c *Charge[R]) fullCost() int64 {
+func (c *Check[R]) fullCost() int64 {
 	if c.base == nil {
 		return c.estimatedCost
 	}
@@ -17,15 +17,15 @@ func (c *Charge[R]) fullCost() int64 {
 
 // addSurcharge adds c to the charges if it costs more than base has charged, and reduces its cost
 // to the difference.
-func (req *Request[R]) addSurcharge(c, base *Charge[R]) {
+func (req *Request[R]) addSurcharge(c, base *Check[R]) {
 	if difference := c.estimatedCost - base.fullCost(); difference > 0 {
 		c.estimatedCost, c.base = difference, base
-		req.Charges = append(req.Charges, c)
+		req.Checks = append(req.Checks, c)
 	}
 }
 
 // setHandlerCost records the true cost of c together with its bases.
-func (c *Charge[R]) setHandlerCost(tokens int64) {
+func (c *Check[R]) setHandlerCost(tokens int64) {
 	for ; c.base != nil; c = c.base {
 		c.handlerCost.Store(new(int64(0)))
 	}
@@ -34,7 +34,7 @@ func (c *Charge[R]) setHandlerCost(tokens int64) {
 
 // extendRetryAfter makes the client of a denied surcharge wait for the full cost. A retry pays the
 // bases again, so a client that waited only for the surcharge would be denied each time.
-func (req *Request[R]) extendRetryAfter(c *Charge[R]) {
+func (req *Request[R]) extendRetryAfter(c *Check[R]) {
 	if c.base == nil || !isLackOfTokens(&c.Decision) {
 		return
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/ownlimit"
 )
 
-// Charge is what a request costs under one limit, with the decision on it.
-type Charge[R any] struct {
+// Check is what a request costs under one limit, with the decision on it.
+type Check[R any] struct {
 	Limit    *Limit[R]
 	Rule     *bucket.Rule
 	Key      string // may be a credential
@@ -22,7 +22,7 @@ type Charge[R any] struct {
 
 	answeredAt    time.Time        // when the latest decision or settlement arrived
 	estimatedCost int64            // cost as estimated before the handler runs
-	base          *Charge[R]       // nil unless the charge is a surcharge
+	base          *Check[R]        // nil unless the charge is a surcharge
 	settled       *bucket.Decision // bucket state after the last successful settlement, or nil
 	// costWithoutReceipt is the cost of the last settlement if that failed or returned no receipt,
 	// and otherwise nil.
@@ -30,21 +30,21 @@ type Charge[R any] struct {
 
 	// The handler and inner middlewares set these fields, from any goroutine.
 	handlerCost      atomic.Pointer[int64] // set by SetCost, or nil
-	isTakenOver      atomic.Bool           // an inner middleware has passed its request for free; see takeOver
+	hasPaidForRepeat atomic.Bool           // an inner middleware has passed its request for free; see usePayment
 	hadChargedStatus atomic.Bool           // see reportToRepeated
 }
 
 // IsDenied reports whether the limit has denied the request.
-func (c *Charge[R]) IsDenied() bool { return c.Decided && !c.Decision.Allowed }
+func (c *Check[R]) IsDenied() bool { return c.Decided && !c.Decision.Allowed }
 
 // RuleInForce returns the rule of c, with overrides and exceptions applied.
-func (req *Request[R]) RuleInForce(c *Charge[R]) *bucket.Rule {
+func (req *Request[R]) RuleInForce(c *Check[R]) *bucket.Rule {
 	return req.service.InForce(c.Rule, c.Key)
 }
 
 // LatestDecision returns the decision, or the state of the key after the true cost was charged. The latter
 // may have a RetryAfter although it is allowed; see addNextWait.
-func (c *Charge[R]) LatestDecision() *bucket.Decision {
+func (c *Check[R]) LatestDecision() *bucket.Decision {
 	if c.settled != nil {
 		return c.settled
 	}
@@ -53,23 +53,23 @@ func (c *Charge[R]) LatestDecision() *bucket.Decision {
 
 // Age returns how much of the times in LatestDecision has passed, in a queue or in the handler. The
 // times of a denial are always current.
-func (c *Charge[R]) Age() time.Duration {
+func (c *Check[R]) Age() time.Duration {
 	if c.IsDenied() {
 		return 0
 	}
 	return time.Since(c.answeredAt)
 }
 
-// addCharges adds a Charge for each limit, unless r is exempt from the limit or already charged under
+// addChecks adds a Check for each limit, unless r is exempt from the limit or already charged under
 // it.
-func (req *Request[R]) addCharges(r R) error {
-	req.Charges = req.firstCharges[:0]
+func (req *Request[R]) addChecks(r R) error {
+	req.Checks = req.firstChecks[:0]
 	for i := range req.limits {
 		limit := &req.limits[i]
 		if limit.isExempt(r) {
 			continue
 		}
-		c, err := req.newCharge(limit, r)
+		c, err := req.newCheck(limit, r)
 		// Fail if the context has ended. A lookup of the user or the plan then finds nothing, so a
 		// client could otherwise exempt itself by hanging up.
 		if ended := req.ContextErr(); ended != nil {
@@ -79,17 +79,17 @@ func (req *Request[R]) addCharges(r R) error {
 			return err
 		}
 		if c != nil {
-			req.addCharge(c)
+			req.addCheck(c)
 		}
 	}
 	return nil
 }
 
-// newCharge returns the charge for r under a limit, or nil if r is exempt.
-func (req *Request[R]) newCharge(limit *Limit[R], r R) (*Charge[R], error) {
-	c := &req.firstCharge
+// newCheck returns the charge for r under a limit, or nil if r is exempt.
+func (req *Request[R]) newCheck(limit *Limit[R], r R) (*Check[R], error) {
+	c := &req.firstCheck
 	if c.Limit != nil {
-		c = new(Charge[R])
+		c = new(Check[R])
 	}
 	c.Limit, c.Rule = limit, limit.Rule
 	if limit.RuleBy != nil {
@@ -141,7 +141,7 @@ func (s *Service) HandleUnchargeable(ctx context.Context, inForce *bucket.Rule, 
 }
 
 // setKeyAndCost calls the limit's key and cost functions for r, and stores the results in c.
-func (c *Charge[R]) setKeyAndCost(r R) error {
+func (c *Check[R]) setKeyAndCost(r R) error {
 	key, err := c.Limit.Key.Compute(r)
 	if err != nil {
 		return &RequestError{Err: err}
