@@ -2,8 +2,9 @@ package grpcmw
 
 import "github.com/shoal-dev/shoal/internal/middleware"
 
-// identity is what an interceptor has received. It tells a call that meets a limit again from a
-// subrequest of a batch, which may have the same method.
+// identity describes the call that an interceptor has received. It distinguishes one call that passes two
+// interceptors from a subrequest that the handler of a batch has sent, even if that subrequest has the same
+// method.
 type identity struct {
 	info    any // the *UnaryServerInfo or *StreamServerInfo, which all interceptors of a call share
 	message any // nil for a stream

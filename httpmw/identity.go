@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// identity is what a Wrap has received. It tells a request that meets a limit again from a
-// subrequest of a batch.
+// identity describes the request and the response that a Wrap has received. It distinguishes one request that
+// passes two Wraps from a subrequest that the handler of a batch has sent.
 type identity struct {
 	wrap           *limitedHandler
 	header         http.Header // shared by all shallow copies of the request
@@ -29,10 +29,11 @@ func identityOf(wrap *limitedHandler, w http.ResponseWriter, r *http.Request) id
 
 // IsSame implements middleware.Identity.
 //
-// A subrequest of a batch may be a shallow copy of the batch, as is the request that a middleware
-// passes on. But a middleware changes either the request, as http.StripPrefix and an internal
-// redirect do, or the response, as http.TimeoutHandler does. A subrequest has both its own content
-// and its own response.
+// A request with another header map is never the same. But that test isn't enough: a middleware passes on a
+// shallow copy of the request, and a subrequest may be a shallow copy of its batch too. The difference is
+// that a middleware changes either the request, as http.StripPrefix and an internal redirect do, or the
+// response writer, as http.TimeoutHandler does. A subrequest has both its own target or body, and its own
+// response writer.
 func (id *identity) IsSame(other middleware.Identity) bool {
 	outer := other.(*identity)
 	switch {
@@ -40,7 +41,7 @@ func (id *identity) IsSame(other middleware.Identity) bool {
 		return false
 	case isSameMap(id.responseHeader, outer.responseHeader):
 		return true
-	case id.wrap == outer.wrap: // a handler has called the Wrap around itself, for another response
+	case id.wrap == outer.wrap: // a handler has sent a request to its own Wrap, with another response writer
 		return false
 	}
 	hasSameTarget := id.method == outer.method && id.path == outer.path && id.query == outer.query

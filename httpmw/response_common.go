@@ -42,8 +42,8 @@ type (
 	}
 )
 
-// commonWriter returns the ResponseWriter for the handler if the original has the optional methods of
-// one of these kinds, and no others. Otherwise it returns nil.
+// commonWriter returns the ResponseWriter for the handler if the original is a basicWriter or an http1Writer,
+// and has no further optional methods, which the result would hide. Otherwise it returns nil.
 func (w *responseInterceptor) commonWriter() http.ResponseWriter {
 	switch original := w.ResponseWriter.(type) {
 	case http.Pusher:

@@ -17,9 +17,10 @@ import (
 // bytes for the length, and the payload.
 const flagConnectEnd = 0x02
 
-// A refused call has two headers whose length a client may choose: its own Content-Type, and a
-// Responses.Message that quotes the request. These are their bounds in bytes. nginx gives up a server
-// whose response has over 4 kB of headers.
+// The response to a refused call has two headers whose length a client can influence: Content-Type, which
+// repeats the request's, and Grpc-Message, if Responses.Message quotes the request. These are their bounds in
+// bytes. nginx stops using a server whose response has over 4 kB of headers, so without the bounds, one
+// client could take replicas out of service.
 const (
 	maxRPCContentType = 256
 	maxGRPCMessage    = 1024
@@ -48,9 +49,10 @@ func rpcCode(status int) (number int, name string) {
 	return 3, "invalid_argument"
 }
 
-// clientProtocol returns the protocol in which to refuse r. Most RPC protocols send errors with
-// HTTP status 200, so they are recognized only for POST. A forward-auth proxy sends the client's
-// headers with GET, and would take a 200 as permission.
+// clientProtocol returns the protocol in which to refuse r. Most RPC protocols send errors with the HTTP
+// status 200, so they are recognized only for POST. A forward-auth proxy asks with GET, but passes on the
+// client's headers. If a gRPC Content-Type in such a question got a refusal with 200, the proxy would take
+// that as permission.
 func clientProtocol(r *http.Request) protocol {
 	isConnectGet := r.Method == http.MethodGet && r.URL != nil && r.URL.Query().Get("connect") == "v1"
 	if isConnectGet {

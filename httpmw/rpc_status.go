@@ -14,8 +14,9 @@ import (
 //	gRPC-Web        the header Grpc-Status if there is no message, or else the last frame of the body
 //	Connect stream  the last frame of the body
 //
-// The middleware reads no body. The client chooses the protocol, so a limit on failed logins must
-// not take the 200 of such a response for a success: without Grpc-Status, the outcome is unseen.
+// The middleware reads no response body, so it knows the true status only from Grpc-Status. Without that
+// header, the outcome counts as unseen, and nothing is refunded. If the 200 counted as a success, a client
+// could avoid a limit on failed logins by choosing such a protocol.
 //
 // See PROTOCOL-HTTP2.md and PROTOCOL-WEB.md of gRPC, and https://connectrpc.com/docs/protocol.
 

@@ -8,7 +8,8 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// The range of a block's duration. One below MinBlock is probably a number of seconds without its unit.
+// MinBlock and MaxBlock are the range of a block's duration. A duration below MinBlock is refused, because it
+// is probably a number of seconds without its unit: 60 means 60 ns.
 const MinBlock, MaxBlock = time.Millisecond, 366 * bucket.Day
 
 // CheckBlockDuration returns an error unless Limiter.Block accepts d.

@@ -7,8 +7,8 @@ import (
 
 // KillSwitchSpares reports whether a rule keeps its mode under the kill switch.
 //
-// An operator uses the switch when limits deny good clients. It must not also flood a provider,
-// start all queued jobs at once, or open a login to guessing. So it spares:
+// An operator uses the kill switch when limits deny good clients. The switch must not also flood a provider,
+// start all queued jobs at once, or open a login to password guessing. So the following stay enforced:
 //
 //   - concurrency limits, and rules that fail closed;
 //   - the calls of package outgoing;
@@ -21,8 +21,8 @@ func KillSwitchSpares(rule *bucket.Rule) bool {
 
 type memoKey struct{}
 
-// Spared returns a copy of a rule that the kill switch spares. Both share their buckets and all
-// other overrides. The rule must not be nil or the zero Rule.
+// Spared returns a copy of rule that the kill switch leaves enforced. The copy shares the rule's buckets, and
+// all other overrides apply to both. The rule must not be nil or the zero Rule.
 func Spared(rule *bucket.Rule) *bucket.Rule {
 	if opaque.Rule(rule).IsSpared {
 		return rule

@@ -9,12 +9,13 @@ import (
 // Turns divides a Wait into several calls, for a caller in another process. The deadline of ctx is that of
 // the whole wait, and the errors are those of Wait. The methods are safe for concurrent use.
 type Turns interface {
-	// BookTurn begins a wait. It sleeps for a turn that is at most 3 s away, and otherwise returns a ticket,
-	// for which nothing is charged.
+	// BookTurn begins a wait. If the turn is at most 3 s away, BookTurn sleeps until then. Otherwise it
+	// returns a ticket, for which nothing is charged.
 	BookTurn(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (Turn, error)
-	// ClaimTurn continues the wait that BookTurn has begun at any replica. The claim that finds the turn
-	// charges the tokens. A ticket doesn't expire, and each further claim gets another turn, ahead of all
-	// later callers. The error wraps bucket.ErrBadReceipt if the ticket is not for this rule and key.
+	// ClaimTurn continues a wait that BookTurn has begun at any replica. The tokens are charged by the call
+	// of ClaimTurn in which the turn comes. A ticket doesn't expire: if it is claimed again after its turn,
+	// it gets another turn, ahead of all callers that arrived after its BookTurn. The error wraps
+	// bucket.ErrBadReceipt if the ticket is not for this rule and key.
 	ClaimTurn(ctx context.Context, rule *bucket.Rule, key string, ticket bucket.Receipt) (Turn, error)
 }
 
@@ -29,7 +30,8 @@ type Turn struct {
 	IsBooked bool
 }
 
-// InNode is embedded in the node. It has no exported methods, which would become the node's.
+// InNode is embedded in the node, so that TurnsOf can reach the node's Turns. InNode has no exported methods,
+// because they would become a part of the node's public API.
 type InNode struct{ turns Turns }
 
 // NewInNode returns what a node with these Turns embeds.

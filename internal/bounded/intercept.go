@@ -5,8 +5,8 @@ import (
 	"log/slog"
 )
 
-// Intercept returns a logger that gives each record to handle. next is l's handler, with the
-// attributes and groups that were added since. If that handler panics when it is asked for a level,
+// Intercept returns a logger that passes each record to handle. The argument next is l's handler, with the
+// attributes and groups that were added to the returned logger. If the Enabled method of that handler panics,
 // the level counts as disabled.
 func Intercept(l *slog.Logger, handle func(ctx context.Context, r slog.Record, next slog.Handler) error) *slog.Logger {
 	return slog.New(interceptor{l.Handler(), handle})

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// writeTimeout applies to each write to a connection. A timeout for the whole response would
-	// include the wait in the queue of a leaky bucket.
+	// writeTimeout applies to each write to a connection. A timeout for the whole response would also count
+	// the time that a request waits in the queue of a leaky bucket, and would cut off a legitimate wait.
 	writeTimeout = 10 * time.Second
 	// evictionTimeout is how long a listener waits for an evicted connection to end, before it
 	// evicts another.
 	evictionTimeout = 100 * time.Millisecond
 )
 
-// MaxConnections returns a connection limit: 1/n of the process's limit on open files, but no more
-// than most.
+// MaxConnections returns a limit on connections: the process's limit on open files divided by n, but at least
+// 1, and no more than the argument most.
 func MaxConnections(most, n int) int {
 	return int(max(1, min(uint64(most), fileLimit()/uint64(n))))
 }
@@ -112,7 +112,7 @@ func (l *listener) release(c *conn) {
 type conn struct {
 	net.Conn
 	listener  *listener
-	lastEvent atomic.Uint64
+	lastEvent atomic.Uint64 // the listener's eventSeq at the last read or write
 	evicted   atomic.Bool
 	lingering atomic.Bool // the server has written its last response, and only waits to close
 	closeOnce sync.Once

@@ -5,11 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// A Choice describes the rules with one full name that a service chooses for single requests.
-// Package ownlimit maintains it.
+// A Choice is what a replica remembers about the rules with one full name, such as "api@gold", that a service
+// chooses request by request. Package ownlimit uses it to notice that customers have different limits under
+// that name.
 type Choice struct {
 	Limits     atomic.Value // the []bucket.Limit of one of these rules, or nil
-	ReportedAt atomic.Int64 // when the cluster last learned that their limits differ, in Unix seconds
+	ReportedAt atomic.Int64 // when this replica last reported the name to the cluster, in Unix seconds
 }
 
 // choices holds up to maxNames Choices.

@@ -1,9 +1,9 @@
 // Package clock provides a node's monotonic time, the [Timeline], and points in that time, of type
 // [Instant].
 //
-// It is also the seam through which the simulator steps the wall clock of one node, and pauses its
-// background loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere else
-// the Clock is nil, which stands for the operating system.
+// The package also lets the simulator step the wall clock of one node, and pause that node's background
+// loops. The simulator passes a [Clock] in the context of cluster.Start. Everywhere else the Clock is nil,
+// which stands for the clock of the operating system.
 //
 // A node reads the wall clock only through [Clock.Wall]. It measures durations with package time.
 package clock
@@ -52,8 +52,8 @@ func (c *Clock) wallAt(now time.Time) time.Time {
 // change.
 func (c *Clock) Step(d time.Duration) { c.wallOffset.Add(int64(d)) }
 
-// Suspend lets the time d pass at once, as if the machine had slept: the monotonic clock and the
-// timers of package time miss it.
+// Suspend simulates a machine that has slept for d. The wall clock and a Timeline jump ahead by d, but the
+// monotonic clock and the timers of package time don't.
 func (c *Clock) Suspend(d time.Duration) {
 	c.suspended.Add(int64(d))
 	c.Step(d)
@@ -82,8 +82,8 @@ func (c *Clock) Resume() {
 	}
 }
 
-// WaitWhilePaused blocks while the Clock of ctx is paused, or until ctx ends. Call it without a
-// lock: simulated time stands still as long as a goroutine waits for a mutex.
+// WaitWhilePaused blocks while the Clock of ctx is paused, or until ctx ends. The caller must hold no lock.
+// In testing/synctest, time stands still while a goroutine waits for a mutex, so the pause would never end.
 func WaitWhilePaused(ctx context.Context) {
 	c := From(ctx)
 	if c == nil {

@@ -25,7 +25,7 @@ type Timeline struct {
 	suspended atomic.Int64 // nanoseconds of suspension since the start
 
 	mu              sync.Mutex    // held by adjust
-	suspendedBefore time.Duration // time spent suspended between boot and the start
+	suspendedBefore time.Duration // the result of suspendedTime at the start
 }
 
 // NewTimeline returns a Timeline at time 0. c may be nil. After a step of the wall clock, the next
@@ -74,7 +74,7 @@ func (t *Timeline) adjust() (now Instant) {
 	// preempted between reading the two clocks.
 	now, epoch := t.read()
 	if t.hasJumped(epoch) {
-		t.onStep(epoch, now) // before storing the epoch, so that other callers of Now wait
+		t.onStep(epoch, now) // until the epoch is stored, other callers of Now see the jump, and wait for t.mu
 		t.epoch.Store(epoch)
 		now, _ = t.read()
 	}

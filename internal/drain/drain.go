@@ -1,6 +1,6 @@
-// Package drain lets a node's Close wait for the streams of contrib/httpapi. Their connections are
-// hijacked, so http.Server.Shutdown doesn't wait for them. A program would exit after Close, with
-// calls that it has charged but not answered.
+// Package drain lets a node's Close wait for the streams of contrib/httpapi. Their connections are hijacked,
+// so http.Server.Shutdown doesn't wait for them. Without this package, a program could exit after Close while
+// a stream has calls that were charged but not yet answered.
 package drain
 
 import (
@@ -24,8 +24,8 @@ type Holder interface{ group() *Group }
 
 func (g *Group) group() *Group { return g }
 
-// Join adds a member to the group of h, unless that is closed. Close calls stop, which must not block,
-// and waits until the member has called leave.
+// Join adds a stream to the group of h. ok is false if the group is already closed. Close calls stop, which
+// must not block, and then waits until the stream has called leave.
 func Join(h Holder, stop context.CancelFunc) (leave func(), ok bool) {
 	g := h.group()
 	g.mu.Lock()
@@ -46,7 +46,7 @@ func Join(h Holder, stop context.CancelFunc) (leave func(), ok bool) {
 	}, true
 }
 
-// Close stops the members of the group of h, and waits for them.
+// Close stops the streams in the group of h, and waits until they have left.
 func Close(h Holder) {
 	g := h.group()
 	g.mu.Lock()

@@ -7,22 +7,23 @@ import (
 	"time"
 )
 
-// maxGroupDuration is how long the requests that a Gate releases together may occupy the
-// processors, beyond the time that other work takes. After a slower group, the next is half as
-// large. It is above 100 ms, so that ordinary throttling under a CPU limit doesn't shrink the
-// groups.
+// maxGroupDuration is how long the requests that a Gate releases together may occupy the processors, beyond
+// the time that other work takes. If a group takes longer, the next group is half as large. A container's CPU
+// limit stops the process for up to 100 ms at a time, and the value is above that, so that such ordinary
+// throttling doesn't shrink the groups.
 const maxGroupDuration = 150 * time.Millisecond
 
-// A Gate keeps the backlog of a starved process out of Go's run queue, which has no priorities.
+// A Gate keeps the backlog of a process that is short of CPU out of Go's run queue, which has no priorities.
 //
-// Replica A has admitted 300 requests, and their handlers need 10 s of its CPU. If all of them were
-// runnable, each answer to a peer and each copy for a standby would wait behind them, several
-// times. So they wait at the gate, in the order of their arrival, and become runnable in small
-// groups. They finish no later, because the gate waits only while other goroutines keep the
-// processors busy.
+// Suppose that a replica has admitted 300 requests, whose handlers need 10 s of its CPU. If all handlers were
+// runnable, the goroutines that answer other replicas would wait behind them for seconds, and the replica
+// would seem dead. So the requests wait at the gate, in the order of their arrival, and become runnable in
+// small groups. They finish no later than without the gate, because the gate holds them back only while other
+// goroutines keep the processors busy.
 //
-// Other work may be what starves the process. So the groups grow until they take as long as that
-// work, and requests with cheap handlers pass all at once.
+// The process may also be short of CPU because of work that doesn't pass the gate. Small groups would then
+// slow the requests down for nothing. So the groups grow until a group takes as long as that other work, and
+// requests with cheap handlers pass all at once.
 //
 // A Gate is safe for concurrent use.
 type Gate struct {
@@ -42,13 +43,14 @@ type Gate struct {
 // IsOpen reports whether callers pass without waiting. In a healthy process it costs two atomic
 // loads.
 func (g *Gate) IsOpen() bool {
-	// Stay closed while callers wait long: the run queue is then short only because the gate holds
-	// the backlog.
+	// Stay closed if callers have recently waited long at the gate. The scheduling delay may then be low only
+	// because the gate holds the backlog, and opening the gate would starve the process again.
 	hasBacklog := g.peakWait.Get() >= starvationThreshold
 	return !hasBacklog && !g.Monitor.IsStarved()
 }
 
-// Wait waits for the caller's turn. Call it only if the gate isn't open. It returns ctx.Err().
+// Wait blocks until the gate releases the caller, or ctx ends. Call it only if the gate isn't open. It
+// returns ctx.Err().
 func (g *Gate) Wait(ctx context.Context) error {
 	began, turn := time.Now(), make(chan *sync.WaitGroup, 1)
 	elem, isFirst := g.enqueue(turn)

@@ -12,7 +12,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/ownlimit"
 )
 
-// Check is what a request costs under one limit, with the decision on it.
+// Check is one limit applied to one request: the rule, the key and the cost, and then the limiter's decision.
+// Most checks charge tokens. Others only peek, or acquire a slot.
 type Check[R any] struct {
 	Limit    *Limit[R]
 	Rule     *bucket.Rule
@@ -22,16 +23,16 @@ type Check[R any] struct {
 
 	answeredAt    time.Time        // when the latest decision or settlement arrived
 	estimatedCost int64            // cost as estimated before the handler runs
-	base          *Check[R]        // nil unless the charge is a surcharge
+	base          *Check[R]        // nil unless the check is a surcharge; see surcharge.go
 	settled       *bucket.Decision // bucket state after the last successful settlement, or nil
-	// costWithoutReceipt is the cost of the last settlement if that failed or returned no receipt,
-	// and otherwise nil.
+	// costWithoutReceipt is the cost of the last settlement if that settlement failed or returned no receipt.
+	// Otherwise it is nil. See settlementFor.
 	costWithoutReceipt *int64
 
 	// The handler and inner middlewares set these fields, from any goroutine.
 	handlerCost      atomic.Pointer[int64] // set by SetCost, or nil
-	hasPaidForRepeat atomic.Bool           // an inner middleware has passed its request for free; see usePayment
-	hadChargedStatus atomic.Bool           // see reportToRepeated
+	hasPaidForRepeat atomic.Bool           // the charge also covers an inner middleware's limit; see usePayment
+	hadChargedStatus atomic.Bool           // an inner middleware saw one of the ChargedStatuses; see reportToRepeated
 }
 
 // IsDenied reports whether the limit has denied the request.
@@ -42,8 +43,8 @@ func (req *Request[R]) RuleInForce(c *Check[R]) *bucket.Rule {
 	return req.service.InForce(c.Rule, c.Key)
 }
 
-// LatestDecision returns the decision, or the state of the key after the true cost was charged. The latter
-// may have a RetryAfter although it is allowed; see addNextWait.
+// LatestDecision returns the state of the key after the true cost was charged, or c.Decision if c wasn't
+// settled. The result of a settlement may have a RetryAfter although it is allowed; see addNextWait.
 func (c *Check[R]) LatestDecision() *bucket.Decision {
 	if c.settled != nil {
 		return c.settled
@@ -51,8 +52,9 @@ func (c *Check[R]) LatestDecision() *bucket.Decision {
 	return &c.Decision
 }
 
-// Age returns how much of the times in LatestDecision has passed, in a queue or in the handler. The
-// times of a denial are always current.
+// Age returns the time since the limiter gave the LatestDecision. The request has spent that time in a queue
+// or in its handler, and the headers subtract it from the decision's times. The age of a denial is 0, because
+// updateDenials has already subtracted any time in a queue.
 func (c *Check[R]) Age() time.Duration {
 	if c.IsDenied() {
 		return 0
@@ -60,8 +62,7 @@ func (c *Check[R]) Age() time.Duration {
 	return time.Since(c.answeredAt)
 }
 
-// addChecks adds a Check for each limit, unless r is exempt from the limit or already charged under
-// it.
+// addChecks adds a Check for each limit, unless r is exempt from the limit, or has already paid under it.
 func (req *Request[R]) addChecks(r R) error {
 	req.Checks = req.firstChecks[:0]
 	for i := range req.limits {
@@ -70,8 +71,9 @@ func (req *Request[R]) addChecks(r R) error {
 			continue
 		}
 		c, err := req.newCheck(limit, r)
-		// Fail if the context has ended. A lookup of the user or the plan then finds nothing, so a
-		// client could otherwise exempt itself by hanging up.
+		// Fail if the context has ended. A key function that looks up the user or the plan then finds
+		// nothing, and may exempt the request as anonymous. A client could use that to avoid the limit by
+		// hanging up.
 		if ended := req.ContextErr(); ended != nil {
 			return ended
 		}
@@ -85,7 +87,7 @@ func (req *Request[R]) addChecks(r R) error {
 	return nil
 }
 
-// newCheck returns the charge for r under a limit, or nil if r is exempt.
+// newCheck returns the check of r under a limit, or nil if the limit doesn't apply to r.
 func (req *Request[R]) newCheck(limit *Limit[R], r R) (*Check[R], error) {
 	c := &req.firstCheck
 	if c.Limit != nil {
@@ -113,10 +115,10 @@ func (req *Request[R]) newCheck(limit *Limit[R], r R) (*Check[R], error) {
 	return nil, req.service.HandleUnchargeable(req, req.RuleInForce(c), err)
 }
 
-// handleNoRule returns the error for a request for which the function of RuleBy has returned nil. It
-// returns nil if the key function exempts the request, or the kill switch lets it in.
+// handleNoRule returns the error for a request for which the function of RuleBy has returned nil. It returns
+// nil if the key function exempts the request, or if the kill switch is on.
 func (req *Request[R]) handleNoRule(limit *Limit[R], r R) error {
-	if req.ContextErr() != nil { // the lookup of the plan was canceled, and the request won't pass
+	if req.ContextErr() != nil { // the lookup of the plan was canceled; addChecks refuses the request
 		return nil
 	}
 	if _, err := limit.Key.Of(r); errors.Is(err, keyfunc.ErrExempt) {
@@ -129,8 +131,8 @@ func (req *Request[R]) handleNoRule(limit *Limit[R], r R) error {
 	return &RequestError{Err: ErrNoRule}
 }
 
-// HandleUnchargeable logs that a request has no key or no cost. It returns err if the request must
-// be refused, and nil if the rule isn't enforced.
+// HandleUnchargeable logs that a request has no key or no cost, for the reason err. It returns err if the
+// request must be refused, and nil if the rule inForce isn't enforced.
 func (s *Service) HandleUnchargeable(ctx context.Context, inForce *bucket.Rule, err error) error {
 	if inForce.Mode() != bucket.Enforce {
 		s.WarnOnce(ctx, "a request can't be charged, and would be refused in enforce mode", inForce.Name(), "error", err)

@@ -26,7 +26,8 @@ func (req *Request[R]) Value(key any) any {
 	return req.Context.Value(key)
 }
 
-// String describes the context without its keys, which must not end up in logs.
+// String describes the context without the request's rate limit keys, which may be credentials. Without this
+// method, package fmt would print them if somebody logged the context.
 func (req *Request[R]) String() string { return fmt.Sprintf("%v with limits", req.Context) }
 
 // FromContext returns the innermost Request in ctx, or nil.
@@ -50,8 +51,8 @@ func LoggerFrom(ctx context.Context) *slog.Logger {
 	return slog.Default()
 }
 
-// WarnOfKeyType logs, once, that FirstOf has passed over a context value of the request with this
-// context.
+// WarnOfKeyType logs, once, that FirstOf has skipped a ContextValue key function, because the value's type
+// can't be a key. ctx is the context of the request.
 func WarnOfKeyType[R any](ctx context.Context, err error) {
 	if req := FromContext[R](ctx); req != nil {
 		req.service.WarnOnce(req, "a context value can't be used as a key, so FirstOf falls back to the next key function", "", "error", err)
@@ -66,14 +67,16 @@ func (req *Request[R]) OutermostContext() context.Context {
 	return req.Context
 }
 
-// followUpContext returns the context for a charge that follows the decision. The client can't avoid
-// the charge by hanging up, and the metrics don't count it as another request.
+// followUpContext returns the context for a limiter call that follows the request's decision. The context is
+// never canceled, so a client can't avoid a charge by hanging up. Its purpose keeps the metrics from counting
+// the call as another request.
 func (req *Request[R]) followUpContext() context.Context {
 	return backchannel.WithPurpose(context.WithoutCancel(req.Context), backchannel.FollowUp)
 }
 
-// ContextErr returns the context's error. It reports a passed deadline even before the context's
-// timer fires, because a database call may notice the deadline first.
+// ContextErr is like Err, but reports a passed deadline even before the context's timer has fired. A database
+// call can fail because of the deadline a moment before Err reports it, and that failure must not be taken
+// for a result.
 func (req *Request[R]) ContextErr() error {
 	if deadline, ok := req.Deadline(); ok && time.Until(deadline) <= 0 {
 		return context.DeadlineExceeded

@@ -9,16 +9,18 @@ import (
 // exceptionCheckKey identifies the combination of a rule, its plan and a key function.
 type exceptionCheckKey struct{ name, plan, source string }
 
-// checkExceptions warns of exceptions for keys that the key function never returns, such as a
-// customer's name under Hashed. It checks a rule again after its file was reloaded.
+// checkExceptions warns if the rule has an exception for a key that the key function never returns. For
+// example, an exception for "acme" has no effect under Hashed, whose keys are hashes. Each rule is checked
+// once, and again after its file was reloaded.
 func (req *Request[R]) checkExceptions(rule *bucket.Rule, key *keyfunc.Key[R]) {
 	tables := exception.Tables(rule)
 	if len(tables) == 0 {
 		return
 	}
 	use := exceptionCheckKey{rule.Name(), rule.Plan(), key.Source.Text}
-	// Skip a list that was already checked. Compare the address of its first element rather than
-	// the rule, because a rule and its LowPriority variants share one list.
+	// Skip a list of exceptions that was already checked. The address of its first element identifies the
+	// list. The rule's address wouldn't do: a rule and its LowPriority variant share one list, and requests
+	// that alternate between them would check it again each time.
 	if checked, _ := req.service.checkedExceptions.Load(use); checked == &tables[0] {
 		return
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware/ratelimitfields"
 )
 
-// A request can have many decisions, but a span, FromContext, the answer of the JSON API and Envoy's
-// headers have room for one. This file selects it.
+// A request can have many decisions. But a span, FromContext, the answer of the JSON API and Envoy's headers
+// each show only one. This file selects that decision.
 
 // Report is a decision about a request, with its rule and key.
 type Report struct {
@@ -19,7 +19,7 @@ type Report struct {
 	Decision *bucket.Decision
 }
 
-// standing says how near a decision is to a denial. The nearest comes first.
+// standing ranks decisions by how near they are to a denial. A lower value is nearer.
 type standing int
 
 const (
@@ -48,7 +48,8 @@ func isSwitchedOff(d *bucket.Decision) bool {
 	return d.Path == bucket.PathOff || d.Path == bucket.PathExempt
 }
 
-// IsNearerToDenial reports whether r holds its client back more than other does.
+// IsNearerToDenial reports whether r restricts its client more than other does: r has a lower standing, or
+// else a longer wait, or fewer tokens left.
 func (r Report) IsNearerToDenial(other Report) bool {
 	own, others := standingOf(r.Decision), standingOf(other.Decision)
 	if own != others {
@@ -84,8 +85,8 @@ func (req *Request[R]) nearestToDenial() (nearest Report, ok bool) {
 	return nearest, ok
 }
 
-// ReasonAttr returns the reason of a denial for the log. For a plain lack of tokens, the name of the limit
-// says it all, so the attribute is empty, and handlers omit it.
+// ReasonAttr returns the reason of a denial for the log. For a plain lack of tokens, the logged name of the
+// limit is enough. The attribute is then empty, and slog's handlers omit it.
 func ReasonAttr(d *bucket.Decision) slog.Attr {
 	if d.Reason == bucket.ByLimit {
 		return slog.Attr{}
@@ -93,8 +94,9 @@ func ReasonAttr(d *bucket.Decision) slog.Attr {
 	return slog.String("reason", d.Reason.String())
 }
 
-// Tracer is the limiter of otel.Trace. A request can need several calls of the limiter, and none of
-// them knows how it ends. So the calls bypass the Tracer, which learns only the result.
+// Tracer is implemented by the wrapper that otel.Trace returns. A request can need several calls of the
+// limiter, and if each call set the span's attributes, the span would show the last call instead of the
+// request's result. So the calls bypass the Tracer, and the frontend tells it only the result.
 type Tracer interface {
 	// Untraced returns the limiter that the Tracer wraps.
 	Untraced() bucket.Limiter
@@ -102,7 +104,7 @@ type Tracer interface {
 	TraceRequest(ctx context.Context, r Report, waited time.Duration)
 }
 
-// SplitTracer returns l without its Tracer, and the Tracer or nil.
+// SplitTracer returns the limiter inside l, and l as a Tracer. If l is no Tracer, it returns l and nil.
 func SplitTracer(l bucket.Limiter) (bucket.Limiter, Tracer) {
 	if tracer, ok := l.(Tracer); ok {
 		return tracer.Untraced(), tracer
@@ -110,8 +112,8 @@ func SplitTracer(l bucket.Limiter) (bucket.Limiter, Tracer) {
 	return l, nil
 }
 
-// admitAndTrace is admit, and tells the Tracer the denial, or else what the handler will learn from
-// NearestToDenial.
+// admitAndTrace calls admit, and passes the result to the Tracer: the denial, or else the decision that
+// NearestToDenial will return to the handler.
 func (req *Request[R]) admitAndTrace() (*Denial, error) {
 	began := time.Now()
 	denial, err := req.admit()

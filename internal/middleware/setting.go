@@ -2,9 +2,10 @@ package middleware
 
 import "errors"
 
-// A Setting is a field of a Limit that holds one value. An option for a rule replaces the value
-// from New. But of two options in one call the last would win silently: with ClientIP() and
-// Header("User"), one address could try the passwords of any number of users.
+// A Setting is a field of a Limit that holds only one value, such as the key. An option of a rule may replace
+// the default from New. But two options for one Setting in the same call are an error, because the last would
+// win silently. A user who passes both ClientIP() and Header("User") expects two limits, but would get none
+// by address.
 type Setting uint8
 
 // The settings, each named after its option.

@@ -1,11 +1,11 @@
 package middleware
 
-// A request that meets a limit again may cost more there, as after a cheap route has forwarded it to
-// an expensive one. It then pays the difference in a second charge, the surcharge. The charge that it
-// adds to is its base.
+// A request that meets a limit again may cost more there. For example, a route that costs 1 forwards the
+// request to a route that costs 25. The request then pays the difference of 24 in a second check, the
+// surcharge. The earlier check is the surcharge's base. A base can be a surcharge itself.
 //
-// Both are advance charges. A true cost from CostAfter or SetCost is charged to the first base alone,
-// and the surcharges are refunded.
+// A base and its surcharges are all charged in advance. A true cost from CostAfter or SetCost is charged to
+// the outermost base alone, and the surcharges are refunded.
 
 // fullCost returns the estimated cost of c together with its bases.
 func (c *Check[R]) fullCost() int64 {
@@ -15,8 +15,8 @@ func (c *Check[R]) fullCost() int64 {
 	return c.estimatedCost + c.base.fullCost()
 }
 
-// addSurcharge adds c to the charges if it costs more than base has charged, and reduces its cost
-// to the difference.
+// addSurcharge adds c to req.Checks if c costs more than base has charged, and reduces the cost of c to the
+// difference.
 func (req *Request[R]) addSurcharge(c, base *Check[R]) {
 	if difference := c.estimatedCost - base.fullCost(); difference > 0 {
 		c.estimatedCost, c.base = difference, base
@@ -24,7 +24,8 @@ func (req *Request[R]) addSurcharge(c, base *Check[R]) {
 	}
 }
 
-// setHandlerCost records the true cost of c together with its bases.
+// setHandlerCost records the true cost for the outermost base of c, or for c if it has no base. Each
+// surcharge gets a cost of 0.
 func (c *Check[R]) setHandlerCost(tokens int64) {
 	for ; c.base != nil; c = c.base {
 		c.handlerCost.Store(new(int64(0)))
@@ -32,8 +33,9 @@ func (c *Check[R]) setHandlerCost(tokens int64) {
 	c.handlerCost.Store(&tokens)
 }
 
-// extendRetryAfter makes the client of a denied surcharge wait for the full cost. A retry pays the
-// bases again, so a client that waited only for the surcharge would be denied each time.
+// extendRetryAfter raises the RetryAfter of a denied surcharge to the wait for the full cost. A retry pays
+// the bases again. So a client that waited only for the 24 tokens of a surcharge would spend 1 on the base,
+// and be denied again.
 func (req *Request[R]) extendRetryAfter(c *Check[R]) {
 	if c.base == nil || !isLackOfTokens(&c.Decision) {
 		return

@@ -37,5 +37,5 @@ func Each[T any](items []T, f func(T)) {
 	}
 }
 
-// Run makes the calls, as [For] does.
+// Run calls all the functions concurrently, and waits for them, as [For] does.
 func Run(calls []func()) { Each(calls, func(call func()) { call() }) }

@@ -9,14 +9,16 @@ import (
 // the work for a header with many trusted addresses.
 const maxHops = 64
 
-// testNetwork has the address of package httptest's requests. No real peer is in it (RFC 5737).
+// testNetwork contains 192.0.2.1, the remote address of package httptest's requests. No real peer is in that
+// network (RFC 5737).
 var testNetwork = netip.MustParsePrefix("192.0.2.0/24")
 
 // Chain is what a Finder has learned about the proxies that a request has passed. The zero value
 // stands for a request without an address.
 type Chain struct {
-	// Client is the first untrusted address, or else the last one that could be read. It is zero if
-	// the request has no address.
+	// Client is the first untrusted address, going backwards from the connection's peer through the header.
+	// If there is none, Client is the last address that could be read. It is zero if the request has no
+	// address.
 	Client netip.Addr
 
 	peer netip.Addr // the other end of the connection; zero on a Unix socket
@@ -28,10 +30,10 @@ type chainKind int
 
 const (
 	direct    chainKind = iota // the peer isn't a proxy
-	proxied                    // trusted proxies have named the client, as far as they can be read
+	proxied                    // a trusted proxy has written Client into the header
 	unnamed                    // the peer is trusted, but the header has no address from it
 	tooShort                   // a client on the internet has passed fewer proxies than TrustedHops
-	untrusted                  // the header goes on beyond Client, which isn't trusted
+	untrusted                  // the header has further addresses, but they come from Client, which isn't trusted
 )
 
 // Follow finds the client of a request. remote is the connection's remote address, and lines holds
@@ -69,7 +71,7 @@ func (f *Finder) read(peer netip.Addr, lines []string) (client netip.Addr, kind 
 	switch {
 	case !isTrusted && len(lines) == 0:
 		return peer, direct
-	case len(lines) == 0 && testNetwork.Contains(peer): // a test lacks the proxies, which is no mistake
+	case len(lines) == 0 && testNetwork.Contains(peer): // a user's test has no proxy, and needs no warning
 		return peer, direct
 	case !isTrusted:
 		return peer, untrusted
@@ -102,7 +104,8 @@ func (f *Finder) readList(peer netip.Addr, lines []string) (client netip.Addr, k
 			client, kind = next, proxied
 		}
 	}
-	// A health check or a neighbor may skip proxies too, but usually has an internal address.
+	// Report too few proxies only for a public client. A health check or another internal service may skip
+	// proxies in a correct setup, but usually has a private address.
 	if hop < f.cfg.TrustedHops && isPublic(client) {
 		return client, tooShort
 	}

@@ -70,9 +70,10 @@ func parseAddress(s string, isPort func(string) bool) (netip.Addr, bool) {
 
 // parseHost reads an address without brackets and port, and drops its zone.
 //
-// netip takes any text after a % for a zone. Suppose that a client sends ::ffff:192.0.2.7%" in
-// X-Forwarded-For, a proxy appends the real address, and a framework takes both for one quoted element.
-// The real address would be dropped with the zone, and the client could choose any key.
+// The zone must be a plain name, although netip accepts any text after a %. Suppose that a client sends
+// ::ffff:192.0.2.7%" in X-Forwarded-For, a proxy appends the real address, and a framework takes both for one
+// quoted element. The real address would then be dropped as a part of the zone, and the client could choose
+// any key.
 func parseHost(s string) (netip.Addr, bool) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || !isPlainName(a.Zone()) {

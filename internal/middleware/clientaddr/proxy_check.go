@@ -7,11 +7,15 @@ import (
 
 // Warnings about settings under which clients share the address of a proxy, or choose their own.
 //
-// An outsider can provoke the first two in a correct setup, so their remedies name their conditions.
-// Behind a TCP load balancer, a forged header makes the balancer look like an untrusted proxy, and
-// trusting it would let every forgery pass. A scanner that bypasses a CDN has passed too few proxies,
-// and with one hop less all clients would count under the CDN's address. The same goes for
-// Google's load balancer, whose health checks come from a public address.
+// An outsider can provoke the first two warnings in a correct setup, and following their advice would then do
+// harm. So each says when its advice applies:
+//
+// Behind a TCP load balancer, a header that a client has forged makes the balancer look like an untrusted
+// proxy. If the user then trusted the balancer, every forged header would be believed.
+//
+// A scanner that bypasses a CDN has passed too few proxies. So has a health check of Google's load balancer,
+// which comes from a public address. If the user then lowered the number of hops, all clients would count
+// under the proxy's address.
 const (
 	untrustedProxyWarning = "a request comes through a proxy that isn't trusted, so all its clients share one bucket; " +
 		"ignore this if the address is that of a client that has set the header itself; " +
@@ -32,8 +36,8 @@ type ProxyCheck struct {
 	hasWarnedOfHops  atomic.Bool
 }
 
-// Warning returns a warning about the chain of a request, or "", and the proxy that it concerns. It
-// returns each warning once.
+// Warning returns a warning about the chain of a request, and the address of the proxy that the warning
+// concerns. It returns each warning only once, and otherwise "".
 func (c *ProxyCheck) Warning(chain Chain) (warning string, proxy netip.Addr) {
 	if chain.kind == direct {
 		return "", netip.Addr{}

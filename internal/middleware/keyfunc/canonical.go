@@ -88,8 +88,8 @@ func hostName(value string) string {
 	return strings.ToLower(strings.Trim(value, "[]."))
 }
 
-// stripJWTSignature returns the signed part of a JWT (RFC 7515, section 7.1). Any other text is
-// returned unchanged.
+// stripJWTSignature returns the signed part of a JWT (RFC 7515, section 7.1). A client can write a valid
+// signature in several ways, and would get a bucket for each. Any other text is returned unchanged.
 func stripJWTSignature(text string) string {
 	if strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2 { // a JWT begins with {" in base64url
 		return text[:strings.LastIndexByte(text, '.')]
@@ -99,6 +99,7 @@ func stripJWTSignature(text string) string {
 
 func trim(s string) string { return strings.TrimFunc(s, isPadding) }
 
-// isPadding reports whether some servers ignore r around credentials. It accepts more than RFC 9110
-// does: Unicode and JavaScript white space, and invalid UTF-8, which may be Latin-1 white space.
+// isPadding reports whether some servers ignore r around credentials. It accepts more than RFC 9110 does: the
+// white space of Unicode and of JavaScript, and invalid UTF-8, which a server may read as white space in
+// Latin-1. Otherwise a client could get a new bucket for one credential by adding such characters.
 func isPadding(r rune) bool { return unicode.IsSpace(r) || r == '\uFEFF' || r == utf8.RuneError }

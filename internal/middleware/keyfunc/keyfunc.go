@@ -4,8 +4,8 @@
 //	key := keyfunc.Hashed(keyfunc.Header("X-API-Key", missing, read))
 //	text, err := key.Compute(r)
 //
-// Each function also describes itself, so that the admin page can compute a key from what an operator
-// types. A key identifies stored counts, so a function must keep its results in every release.
+// Each function also describes itself, so that the admin page can compute a key from what an operator types.
+// A function must return the same keys in every release, because a changed key would lose its stored counts.
 package keyfunc
 
 import (
@@ -27,7 +27,8 @@ type Key[R any] struct {
 // Compute calls k.Of, and returns an error for an empty key.
 func (k *Key[R]) Compute(r R) (string, error) { return keyOf(k.Of, r) }
 
-// CanProduce reports whether k can return a key that matches the key of an exception.
+// CanProduce reports whether k can return a key that an exception for exceptionKey would match. If that is
+// unknown, it returns true.
 func (k *Key[R]) CanProduce(exceptionKey string) bool {
 	return k.canProduce == nil || k.canProduce(exceptionKey)
 }
@@ -41,7 +42,8 @@ func SharedByAll[R any](key Key[R]) Key[R] {
 	return key
 }
 
-// areSharedByAll reports whether a key that is derived from keys says nothing about the client.
+// areSharedByAll reports whether all of keys are shared by all clients. A key that combines them is then
+// shared too.
 func areSharedByAll[R any](keys ...Key[R]) bool {
 	return !slices.ContainsFunc(keys, func(k Key[R]) bool { return !k.isSharedByAll })
 }

@@ -118,13 +118,13 @@ func ContextValue[R any](key any, value func(R) any) Key[R] {
 	}}
 }
 
-// CloneValue returns a value that gives the same key as v under [ContextValue], and shares no
-// memory with v.
+// CloneValue returns a value that gives the same key as v under [ContextValue], and shares no memory with v.
+// Fiber needs that, because it reuses the memory of a request's strings.
 func CloneValue(v any) any {
 	if text, ok := textOf(v); ok {
 		return strings.Clone(text)
 	}
-	return v // ContextValue names its type in an error
+	return v // v can't be a key; keep it, so that the error of ContextValue names its type
 }
 
 // textOf returns the key for a value; ok is false if the type of the value is not supported.
@@ -189,8 +189,9 @@ func Address[R any](finder *clientaddr.Finder, client func(R) (netip.Addr, error
 	}}
 }
 
-// Const gives every request the same key. Source.Text omits the key, so that Register doesn't warn
-// about a rule with several constants, which can't share a bucket by accident.
+// Const gives every request the same key. Source.Text omits the key, so all constants look like one key
+// function, and middleware.Service.Register doesn't warn if a rule is used with several. Two different
+// constants can't share a bucket by accident.
 func Const[R any](key string) Key[R] { return SharedByAll(constant[R]("constant", key, nil)) }
 
 // Exempt exempts every request.

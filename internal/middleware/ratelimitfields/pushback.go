@@ -7,14 +7,15 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// A pushback replaces the backoff of a gRPC client (gRFC A6). It does better than that backoff only
-// for waits from minPushback to maxPushback.
+// A pushback tells a gRPC client how long to wait before a retry, and replaces the client's own backoff (gRFC
+// A6). It serves the client better than that backoff only for waits from minPushback to maxPushback.
 const (
-	// A hundred parallel calls are denied, and all learn that the next token comes in 10 ms. With that
-	// pushback they would retry together, and most would use up their attempts within 50 ms.
+	// For a shorter wait, the client keeps its backoff. Suppose that 100 parallel calls are denied, and each
+	// gets a pushback of 10 ms. They would retry together for one token, and most would use up their attempts
+	// within 50 ms.
 	minPushback = time.Second
-	// A call without a deadline meets a used-up monthly quota. With that pushback it would hang for
-	// weeks, even if an operator raised the quota.
+	// For a longer wait, the call fails at once. Otherwise a call without a deadline would hang for weeks
+	// under a used-up monthly quota, even if an operator raised the quota.
 	maxPushback = time.Minute
 )
 

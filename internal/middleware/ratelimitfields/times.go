@@ -107,7 +107,8 @@ func untilMoreThan(tokens int64, d *bucket.Decision) time.Duration {
 	if d.Degraded || missing <= 1 || d.Limit.Algorithm != bucket.TokenBucket {
 		return d.ResetAfter
 	}
-	// The next token comes after ResetAfter - (missing-1)·Per/Count.
+	// ResetAfter is the time until all missing tokens are back, and each takes Per/Count. So the first one is
+	// back after ResetAfter - (missing-1)·Per/Count.
 	hi, lo := bits.Mul64(uint64(missing-1), uint64(d.Limit.Per))
 	if hi >= uint64(d.Limit.Count) {
 		return d.ResetAfter
@@ -119,8 +120,8 @@ func untilMoreThan(tokens int64, d *bucket.Decision) time.Duration {
 	return d.ResetAfter - time.Duration(others)
 }
 
-// TimeLeft returns what remains of a time in a decision that was made age ago. A positive time stays
-// positive, because clients divide their remaining tokens by it.
+// TimeLeft returns what remains of the duration d from a decision that was made age ago. A positive duration
+// stays positive, because clients divide their remaining tokens by it to get a rate.
 func TimeLeft(d, age time.Duration) time.Duration {
 	if d == 0 || d == bucket.Never {
 		return d
