@@ -7,8 +7,16 @@ import { test } from "node:test";
 import { ApolloDriver } from "@nestjs/apollo";
 import * as nest from "@nestjs/common";
 import { REQUEST } from "@nestjs/core";
-import { GraphQLModule, Query, ResolveField, Resolver, Subscription } from "@nestjs/graphql";
+import {
+  GraphQLModule,
+  GraphQLSchemaHost,
+  Query,
+  ResolveField,
+  Resolver,
+  Subscription,
+} from "@nestjs/graphql";
 import { MessagePattern, Server } from "@nestjs/microservices";
+import { execute, parse, subscribe } from "graphql";
 import { createClient } from "graphql-ws";
 import { ClsGuard, ClsModule, ClsServiceManager } from "nestjs-cls";
 import { lastValueFrom } from "rxjs";
@@ -269,6 +277,28 @@ for (const [name, context, want] of [
     assert.equal(outcomes.join(" "), want);
   });
 }
+
+test("the module's limit skips a query without a request, and counts a subscription over HTTP", async (t) => {
+  const fake = new FakeShoal();
+  const Operations = classOf([Resolver()], {
+    me: [Query("me"), ok],
+    event: [Subscription("event"), events],
+  });
+  const imports = [
+    graphQL("type Query { me: String } type Subscription { event: String }"),
+    ShoalModule.forRoot({ limit: by("module") }),
+  ];
+  let app;
+  await serve(t, { imports, providers: [Operations] }, { fake, configure: (made) => (app = made) });
+  const { schema } = app.get(GraphQLSchemaHost);
+
+  const { data } = await execute({ schema, document: parse("{ me }"), contextValue: {} });
+  assert.deepEqual([data.me, admissions(fake)], ["OK", ""]);
+
+  const contextValue = { req: { method: "POST", headers: {} } }; // as for server-sent events
+  await subscribe({ schema, document: parse("subscription { event }"), contextValue });
+  assert.equal(admissions(fake), "module");
+});
 
 test("a message passes the limits of the module and of its class", async (t) => {
   const fake = new FakeShoal();
