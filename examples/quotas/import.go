@@ -33,7 +33,7 @@ type oldCount struct {
 func importFile(ctx context.Context, config cluster.Config, store store, file io.Reader) error {
 	counts, err := readCounts(file)
 	if err != nil {
-		return fmt.Errorf("nothing is imported: %w\n%s", err, fileFormat)
+		return fmt.Errorf("nothing is imported: %w (%s)", err, fileFormat)
 	}
 
 	config.AskOnly, config.Snapshots = true, nil // this process holds no counts
@@ -96,7 +96,7 @@ func readCounts(file io.Reader) ([]oldCount, error) {
 			break
 		}
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w, after reading %q", err, fields) // the quotes show a tab or a semicolon
 		}
 		line, _ := reader.FieldPos(0)
 		count, err := parseCount(line, fields)
@@ -117,18 +117,22 @@ func readCounts(file io.Reader) ([]oldCount, error) {
 }
 
 func parseCount(line int, fields []string) (oldCount, error) {
+	id := strings.TrimSpace(fields[0])
+	if id == "" {
+		return oldCount{}, errors.New("the customer is missing")
+	}
 	used, err := strconv.ParseInt(strings.TrimSpace(fields[1]), 10, 64)
 	if err != nil || used < 0 {
 		return oldCount{}, fmt.Errorf("the count is %q, but must be a whole number of 0 or more, in digits only", fields[1])
 	}
 	asOf, err := parseTime(strings.TrimSpace(fields[2]))
-	return oldCount{line, strings.TrimSpace(fields[0]), used, asOf}, err
+	return oldCount{line, id, used, asOf}, err
 }
 
-// parseTime reads a time of RFC 3339, or a timestamptz as PostgreSQL prints it: 2027-01-17 09:30:00+00.
-// Without a time zone, a time around midnight could belong to either of two periods.
+// parseTime reads a time of RFC 3339, also with an offset such as +0100, or a timestamptz as PostgreSQL prints
+// it: 2027-01-17 09:30:00+00. It requires a time zone, or a time near midnight could lie in either of two periods.
 func parseTime(text string) (time.Time, error) {
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05Z07", "2006-01-02 15:04:05Z07:00"} {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02 15:04:05Z07", "2006-01-02 15:04:05Z07:00"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t, nil
 		}

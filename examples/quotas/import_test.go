@@ -12,6 +12,7 @@ func TestReadCounts(t *testing.T) {
 		"acme,700,2027-01-17T09:30:00Z",
 		"\ufeff\"acme\", \"700\",2027-01-17T10:30:00+01:00\r\n\r\n",
 		" acme , 700 , 2027-01-17T09:30:00Z \n",
+		"acme,700,2027-01-17T10:30:00+0100\n",
 		"acme,700,2027-01-17 09:30:00.000000+00\n",
 		"acme,700,2027-01-17 15:00:00+05:30\n",
 	} {
@@ -30,7 +31,8 @@ func TestReadCountsNamesTheError(t *testing.T) {
 	for file, want := range map[string]string{
 		"\n":                             "empty",
 		"customer,used,as_of\n" + first:  `line 1: the count is "used"`,
-		"acme;700;2027-01-17T09:30:00Z":  "line 1: wrong number of fields",
+		"acme;700;2027-01-17T09:30:00Z":  `line 1: wrong number of fields, after reading ["acme;700;`,
+		first + ",700,2027-01-17":        "line 2: the customer is missing",
 		first + "acme,700":               "line 2: wrong number of fields",
 		first + "acme,1.234,2027-01-17":  `line 2: the count is "1.234"`,
 		first + "acme,-1,2027-01-17":     `line 2: the count is "-1"`,
