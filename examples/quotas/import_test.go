@@ -62,3 +62,14 @@ func TestImportGoesOnAfterARefusedLine(t *testing.T) {
 		s.wantUsed("globex", 0)
 	})
 }
+
+// After any other error, the remaining lines would most likely fail too, each after its timeout.
+func TestImportStopsWithoutItsCluster(t *testing.T) {
+	simulate(t, func(s *testService) {
+		s.node.Close()
+		err := s.importCounts(s.t.Context(), s.node, []oldCount{{1, "acme", 700, time.Now()}, {2, "globex", 5, time.Now()}})
+		if err == nil || !strings.Contains(err.Error(), "run it again: line 1") || strings.Contains(err.Error(), "line 2") {
+			s.t.Errorf("importCounts() = %v, want it to stop at line 1", err)
+		}
+	})
+}

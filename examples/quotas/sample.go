@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-// newSampleStore returns the store of the flag -sample. To try a new plan, add a customer here.
+// newSampleStore returns the store of the flag -sample. To try a new plan, add a customer here. A customer's
+// API key is the ID plus "-key", as in acme-key.
 func newSampleStore() *memoryStore {
 	return newMemoryStore(customer{"acme", "free"}, customer{"globex", "gold"})
 }
 
-// A memoryStore stands in for the database. A customer's API key is the ID plus "-key", as in acme-key.
+// A memoryStore stands in for the database. It is safe for concurrent use.
 type memoryStore struct {
 	mu        sync.Mutex
 	customers map[string]customer // by ID

@@ -60,6 +60,13 @@ func (s *testService) wantStatus(path, apiKey string, want int) {
 	}
 }
 
+func (s *testService) wantUnavailable(apiKey string) {
+	s.t.Helper()
+	if w := s.get("/search", apiKey); w.Code != http.StatusServiceUnavailable || w.Body.String() != "Try again later.\n" {
+		s.t.Errorf("GET /search with %s = %d %q, want 503 and nothing else", apiKey, w.Code, w.Body)
+	}
+}
+
 // wantUsed checks a customer's usage page.
 func (s *testService) wantUsed(id string, want int64) {
 	s.t.Helper()
@@ -165,7 +172,7 @@ func TestUpgradeEndsTheDenials(t *testing.T) {
 func TestUnknownPlanConcernsOneCustomer(t *testing.T) {
 	simulate(t, func(s *testService) {
 		s.db.put(customer{"acme", "misspelled"})
-		s.wantStatus("/search", "acme-key", http.StatusServiceUnavailable)
+		s.wantUnavailable("acme-key")
 		s.wantStatus("/search", "globex-key", http.StatusOK)
 		if err := s.exportAll(s.t.Context()); err == nil {
 			s.t.Error("exportAll() = nil, want an error about acme")
@@ -190,7 +197,8 @@ func TestPlansShareAnAddressWithInventedKeys(t *testing.T) {
 		for name, p := range s.plans {
 			s.db.put(customer{name, name})
 			rate := p.rate.Limits()[0]
-			repeat(rate.Per/time.Duration(rate.Count), func() { s.wantStatus("/search", name+"-key", http.StatusOK) })
+			// /usage counts only under the rate, so a small quota doesn't get in the way.
+			repeat(rate.Per/time.Duration(rate.Count), func() { s.wantStatus("/usage", name+"-key", http.StatusOK) })
 		}
 		repeat(20*time.Millisecond, func() { s.get("/search", "acme-key") })
 		var checked int64
@@ -237,7 +245,7 @@ func TestRevokedKeyCountsAsInvented(t *testing.T) {
 func TestOutageOfTheDatabase(t *testing.T) {
 	simulate(t, func(s *testService) {
 		s.db.isDown.Store(true)
-		s.wantStatus("/search", "acme-key", http.StatusServiceUnavailable)
+		s.wantUnavailable("acme-key")
 		if err := s.exportAll(s.t.Context()); err == nil {
 			s.t.Error("exportAll() = nil, want the database's error")
 		}
