@@ -5,7 +5,8 @@ const { bodyOf, fieldsOf } = require("./fields.js");
 /** @import { Charge } from "../types/index.js" */
 
 /**
- * Charges a request. Under a leaky limit, the decision has a delay, for waitInQueue.
+ * Charges a request. Under a leaky limit, the decision may have a delay, which the caller must wait
+ * out with waitInQueue.
  * @param {import("./sidecar.js").Sidecar} sidecar
  * @param {Charge | readonly Charge[]} charge
  * @param {AbortSignal} [signal]

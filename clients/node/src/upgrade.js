@@ -6,8 +6,8 @@ const UPGRADE_TIMEOUT = 30;
 
 /**
  * Opens a connection, and upgrades it to a stream. After any failure it resolves to undefined,
- * without the error: the calls then fall back to plain HTTP, which either works, or gives each
- * caller its own error. The socket doesn't keep the process from exiting.
+ * without the error. The Transport then tries again or falls back to plain HTTP, which either
+ * works, or gives each caller its own error. The socket doesn't keep the process from exiting.
  * @param {import("./endpoint.js").Endpoint} endpoint
  * @returns {Promise<import("node:net").Socket | undefined>}
  */

@@ -83,8 +83,9 @@ class FirstGuard {
   }
 
   /**
-   * Reports whether enforcing limits requires knowing which handler a request is for. Only the
-   * module's limit doesn't, because this guard charges it even for a handler that it doesn't know.
+   * Reports whether limits can be enforced only if the guard recognizes the request's handler. That
+   * is true of every limit except the module's option limit, which this guard charges even for an
+   * unknown handler.
    * @param {Declaration[]} limits
    */
   needsHandler(limits) {
@@ -146,7 +147,7 @@ class FirstGuard {
     const slots = all("Hold").map((hold) => this.#limitOf(claimOf, hold.demandOf, [hold]));
     return {
       beforeGuards: this.#together(all("Limit")),
-      // Slots first, so that a request that gets no slot pays nothing.
+      // Slots first, so that a request that gets no slot isn't charged under a UserLimit.
       afterGuards: [...slots, ...this.#together(all("UserLimit"))],
     };
   }

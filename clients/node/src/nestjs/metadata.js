@@ -18,7 +18,7 @@ function isEventStream(method) {
 
 /**
  * @param {Function} method
- * @param {Function} type With Resolver("Query"), all its methods are queries.
+ * @param {Function} type The class. If it has Resolver("Query"), all its methods are queries.
  */
 function isOperation(method, type) {
   const parent =

@@ -35,7 +35,7 @@ class AsyncDecision(BaseDecision):
 
 
 class AsyncShoal(Client):
-    """Shoal for asyncio. Tasks, event loops and forked processes may share it.
+    """A client for asyncio. Tasks, event loops and forked processes may share it.
 
     A task may be cancelled at any point. Any tokens, turn or slot that the sidecar grants to its
     unfinished call are then given back. A method raises Denied if a limit denies the request, and
