@@ -88,7 +88,7 @@ func (e *exchange) newRequest() http.Request {
 func (p *requestParts) loadHeader(in *fasthttp.RequestHeader) {
 	hasArrived := len(in.RawHeaders()) > 0 // adaptor.FiberApp builds the request itself
 	for name, line := range in.All() {
-		if isNamed(name, fiber.HeaderHost) { // as in net/http
+		if isNamed(name, fiber.HeaderHost) { // net/http has it in Request.Host, not in the header
 			continue
 		}
 		if !hasArrived || !isProxyList(name) {

@@ -69,7 +69,8 @@ func describe(p *types.Package) (lines []string) {
 			lines = append(lines, types.ObjectString(object, qualifier))
 		}
 	}
-	// The compiler names the results of a function that returns from a loop over an iterator.
+	// If a function returns from inside a loop over an iterator, the compiler gives its unnamed results
+	// names such as "#rv1". Remove them, or api.txt would change with the function's body.
 	inventedName := regexp.MustCompile(`#rv\d+ `)
 	for i := range lines {
 		lines[i] = strings.TrimPrefix(p.Path(), module+"/") + ": " + inventedName.ReplaceAllString(lines[i], "")

@@ -135,7 +135,7 @@ func (r *release) writeDist() error {
 	if _, err := output(r.tempDir, []string{"GOBIN=" + r.tempDir}, "go", "install", sbomTool); err != nil {
 		return err
 	}
-	// The tool takes the version of every module from a tag on HEAD. This tag stays in the clone.
+	// The SBOM tool takes the version of every module from a tag on HEAD. This tag stays in the clone.
 	if _, err := output(r.cloneDir, nil, "git", "tag", "--force", "--no-sign", r.version); err != nil {
 		return err
 	}
@@ -183,14 +183,15 @@ func (r *release) printCommands() error {
 		return err
 	}
 	fmt.Print("dist has the checksums, the SBOMs and the clients' packages. To tag the release:\n\n")
-	fmt.Printf("\tgit merge --ff-only %s^\n", commit)   // the clients' version
+	fmt.Printf("\tgit merge --ff-only %s^\n", commit)   // the parent commit, which sets the clients' version
 	fmt.Printf("\tgit tag %s %s^\n", r.version, commit) // the root module is unchanged, so its tag is on the branch
 	var tags []string
 	for _, dir := range r.modules()[1:] {
 		fmt.Printf("\tgit tag %s %s\n", r.tag(dir), commit)
 		tags = append(tags, r.tag(dir))
 	}
-	// GitHub starts no workflow for a push of more than three tags.
+	// GitHub starts no workflow for a push of more than three tags, so the root module's tag is pushed
+	// apart from the other modules' tags.
 	fmt.Printf("\tgit push --atomic origin main %s\n", r.version)
 	fmt.Printf("\tgit push --atomic origin %s\n", strings.Join(tags, " "))
 	return nil

@@ -15,7 +15,8 @@ import (
 	"syscall"
 )
 
-// The commands in this file name no version, as in the docs. The proxy lists only the new one.
+// The commands in this file ask for the latest version, as the docs do. They get the version that is
+// being released, because the temporary module proxy lists no other.
 
 // tryLibraries gets each library in an empty module, and builds a program without "go mod tidy".
 // For the root module, that is the README's program.

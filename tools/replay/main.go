@@ -44,12 +44,17 @@ var edits = []edit{
 	{"runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {", "§ if replayPut(gp, false) { return }"},
 	{"runtime/proc.go", "if preempted && sched.gcwaiting.Load() {", "if !preempted && replayPut(gp, true) {} else §"},
 	{"runtime/proc.go", "// Poll network.\n", "if gp := replayNext(); gp != nil { return gp, false, false } §"},
-	{"runtime/proc.go", "\t}\n\tgoschedImpl(gp, false)", "\t}\n\tgoschedImpl(gp, true)"}, // a large allocation yields
-	{"runtime/select.go", "\tblockTimerChan(c)", ""},                                     // this call runs in address order, which varies
+	// The runtime may interrupt a goroutine that clears a large allocation. Treat that as a preemption, which
+	// changes no order, rather than as a call of runtime.Gosched.
+	{"runtime/proc.go", "\t}\n\tgoschedImpl(gp, false)", "\t}\n\tgoschedImpl(gp, true)"},
+	// A select arms its timers in the order of their channels' addresses, which varies between runs. Arm them
+	// in the order in which it polls the cases instead.
+	{"runtime/select.go", "\tblockTimerChan(c)", ""},
 	{"runtime/select.go", "// wait for someone to wake us up", "for _, i := range pollorder { if c := scases[i].c; c.timer != nil { blockTimerChan(c) } }"},
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "uint32(replayRand()) % uint32(norder+1)"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replayRand())"},
-	// Mutexes and pools depend on real time.
+	// A sync.Mutex changes its order after a long wait in real time, and the garbage collector empties
+	// each sync.Pool at an unpredictable time. So stop the mutexes' clock, and don't empty the pools.
 	{"runtime/sema.go", "func internal_sync_nanotime() int64 {", "§ if replay.isOn { return 1 }"},
 	{"runtime/mgc.go", "if poolcleanup != nil", "§ && !replay.isOn"},
 	// Random numbers.
@@ -57,8 +62,9 @@ var edits = []edit{
 	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
 	{"crypto/internal/sysrand/rand.go", "import (", `§ "math/rand/v2"`},
 	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", "§ for i := range b { b[i] = byte(rand.Uint32()) }; return"},
-	// The iteration order of maps. Maps consume no random numbers, so a map that is created only in
-	// the first run changes nothing.
+	// The iteration order of maps. A map reads the state of the random sequence without advancing it.
+	// Otherwise a map that is created only in a process's first run, as by a sync.Once, would shift all
+	// later random numbers, and a second run of the same seed would differ.
 	{"runtime/rand.go", "func rand() uint64 {", "§ if getg().bubble != nil { return replayMix(^replay.draws) }"},
 	{"runtime/alg.go", "bootstrapRand()", "replayMix(uint64(i+1))"},
 	{"internal/runtime/maps/*.go", "typ.Hasher(", "replayHash(typ, "},

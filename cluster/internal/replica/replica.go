@@ -20,7 +20,7 @@ type View struct {
 	Self    Incarnation
 	Members []Incarnation          // live replicas without AskOnly, including Self and leaving ones
 	Staying []Incarnation          // the Members that aren't leaving
-	AskOnly []Incarnation          // live replicas with AskOnly; may include Self
+	AskOnly []Incarnation          // live replicas that hold no buckets (Config.AskOnly); may include Self
 	Leaving bool                   // Self is leaving and accepts no transfer
 	Hash    uint64                 // equal for equal sets of Members
 	Zones   map[Incarnation]string // zone of each member that has one

@@ -74,7 +74,7 @@ func (t *TopKeys[R]) Add(name string, kind Kind, digest store.Digest, k TopKey[R
 		t.rules[name] = &[2]ranking[R]{{kind: Used}, {kind: Denied}}
 	}
 	t.rules[name][kind].add(digest, k, trackedPerListedKey*t.Size, now)
-	for i := range t.rules[name] { // the key may have changed its plan
+	for i := range t.rules[name] { // the key may now have another plan of the rule, so list the latest
 		t.rules[name][i].setRule(digest, k.Rule)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// maxCallsPerSubject is 2, so that a call can still start while an earlier call with the same
-// subject hangs forever.
+// maxCallsPerSubject limits the running calls that work on the same thing, such as one file. It is 2, so
+// that a call can still start while an earlier call with the same subject hangs forever.
 const maxCallsPerSubject = 2
 
 // ErrBusy means that a call wasn't started, because too many are still running.

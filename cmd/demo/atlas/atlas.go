@@ -27,7 +27,8 @@ import (
 const (
 	// queryTimeout includes the time to connect.
 	queryTimeout = 2 * time.Second
-	// maxConnections is small, because a database usually accepts only 151 connections.
+	// maxConnections is small, because by default MySQL accepts only 151 connections from all its
+	// clients.
 	maxConnections = 8
 	// maxConnectionAge is below 5 minutes, as the driver recommends: servers and firewalls close
 	// old connections.

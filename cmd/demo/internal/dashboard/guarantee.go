@@ -148,9 +148,10 @@ func (ob *overshootBound) recordCrash(now time.Duration, admitted int64, lag tim
 	ob.lostCharges += admitted - before
 }
 
-// recordMembershipChange raises the bound by the additional slack that may be spent when replicas
-// start or stop. The caller sets f.Starts and f.Vanished, and sets f.Replicas to the cluster size
-// before or after, whichever is smaller.
+// recordMembershipChange raises the bound when replicas start or stop. Each replica may spend a share of
+// the rule's slack, and while the members change, those shares can add up to more than the slack. The
+// caller sets f.Starts and f.Vanished, and sets f.Replicas to the cluster size before or after, whichever
+// is smaller.
 func (ob *overshootBound) recordMembershipChange(f promise.Facts) {
 	ob.mu.Lock()
 	defer ob.mu.Unlock()

@@ -90,8 +90,8 @@ func (l *load) sustainedRate() float64 {
 	return float64(len(l.users)) * float64(l.limit.Count) / l.limit.Per.Seconds()
 }
 
-// savedTokens returns how many tokens an idle user has on top of the sustained rate. A window saves
-// none.
+// savedTokens returns how many tokens an idle user can save up, and then spend on top of the sustained
+// rate. It is 0 for a window limit, whose unused tokens don't carry over.
 func (l *load) savedTokens() int64 {
 	if a := l.limit.Algorithm; a == bucket.TokenBucket || a == bucket.LeakyBucket {
 		return l.limit.Capacity()

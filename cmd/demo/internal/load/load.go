@@ -55,8 +55,8 @@ type Config struct {
 	Limits    []bucket.Limit // limits per key; if nil, they are read from RateLimit-Policy
 	LimitText string         // Limits as text; replaces LimitPlaceholder in Route
 	// HasUnusedKeys says that no other request uses the keys, before or during the load. Without that
-	// promise, a key's window may have begun earlier. It could end just after the load begins, so the
-	// check must allow twice the window's count at once.
+	// promise, a key's window may have begun earlier, and the check must be looser. For example, a fixed
+	// window could end just after the load begins, so twice its count may pass at once.
 	HasUnusedKeys bool
 	AnyHost       bool // allow targets other than this host
 	JSON          bool // write the report as JSON

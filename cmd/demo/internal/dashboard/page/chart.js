@@ -151,7 +151,8 @@ export class Chart {
     for (const e of this.marks.toReversed()) {
       const at = Math.round(x(e.t)) + .5, width = draw.measureText(e.text).width + 10;
       const rowFor = begin => begins.findIndex(next => begin + width <= next + 1);
-      // A text goes right of its line, or else as far left of the line as the chart has room.
+      // A text goes right of its line if a row has room there. Otherwise it goes left of the line, but
+      // not beyond the chart's left end.
       const begin = rowFor(at) >= 0 ? at : Math.max(left, at - width);
       const row = rowFor(begin);
       draw.beginPath();
