@@ -8,7 +8,7 @@ import (
 // Every string of up to four pieces is accepted exactly if its surrogates form pairs.
 func TestLoneSurrogatesAreRefused(t *testing.T) {
 	const high, low = `\ud83d`, `\uDE00`
-	pieces := []string{high, low, `\ufffd`, `\\`, `\"`, "ud83d", "a"}
+	pieces := []string{high, low, `\ufffd`, `\\`, `\"`, "uDE00", "a"}
 	var check func(key string, hasLoneOne, endsInHigh bool, piecesLeft int)
 	check = func(key string, hasLoneOne, endsInHigh bool, piecesLeft int) {
 		_, err := parseObject([]byte(`{"charges": [{"key": "` + key + `"}]}`))
