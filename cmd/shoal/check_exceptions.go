@@ -95,14 +95,14 @@ func (g *group) list(w io.Writer, rule *bucket.Rule) {
 		if key := keyOfClient(e.Key); key != e.Key {
 			fmt.Fprintf(w, "  warning: this exception won't match its client, whose key is %q; use that key\n", key)
 		}
-		if slip := slipInKey(e.Key); slip != "" {
-			fmt.Fprintf(w, "  warning: %s\n", slip)
+		if typo := typoInKey(e.Key); typo != "" {
+			fmt.Fprintf(w, "  warning: %s\n", typo)
 		}
 	}
 }
 
-// slipInKey returns a warning about a key that is valid, but probably matches nobody, or else "".
-func slipInKey(key string) string {
+// typoInKey returns a warning about a key that is valid, but probably matches nobody, or else "".
+func typoInKey(key string) string {
 	first, _ := utf8.DecodeRuneInString(key)
 	switch {
 	case unicode.Is(unicode.Quotation_Mark, first):

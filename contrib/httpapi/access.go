@@ -48,7 +48,7 @@ func (a *api) withAuthorization(f func(http.ResponseWriter, *http.Request) error
 // question may not be the configured one, and a 2xx for it would let the client pass.
 func requirePath(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isQuestionWithoutPath(r) {
+		if isProxiedWithoutPath(r) {
 			writeError(w, badRequest("path", "the target of a request through a proxy must be a path that begins with /"))
 			return
 		}
@@ -59,7 +59,7 @@ func requirePath(next http.Handler) http.Handler {
 // isQuestionWithoutPath reports whether a proxy has sent r, and either r or the request of the
 // proxy's client has a target other than a path. Other callers may send a whole URL, as
 // httptest.NewRequest does.
-func isQuestionWithoutPath(r *http.Request) bool {
+func isProxiedWithoutPath(r *http.Request) bool {
 	clientTargets := r.Header.Values("X-Forwarded-Uri")
 	if len(clientTargets) == 0 {
 		return false
