@@ -18,7 +18,7 @@ import (
 // Secret is a string that fmt, log/slog and encoding/json can't print, even in an unexported field.
 // The zero value holds no secret. A Secret is safe for concurrent use.
 type Secret struct {
-	text *string // a pointer, so that package fmt prints only an address
+	text *string // a pointer, because fmt prints only the address of a pointer in a struct
 }
 
 // New returns a Secret, or the zero value if text is empty. It ignores white space around the text,

@@ -43,9 +43,10 @@ func (a *api) withAuthorization(f func(http.ResponseWriter, *http.Request) error
 	})
 }
 
-// requirePath returns a handler that refuses a proxy's question if its target isn't a path. A proxy
-// forms its question by replacing the path of its client's request. Without a path to replace, the
-// question may not be the configured one, and a 2xx for it would let the client pass.
+// requirePath returns a handler that refuses a forward-authentication request if the request target isn't
+// a path. A proxy builds that request from its client's request, by replacing the path with one such as
+// /auth/api. If the client's target has no path to replace, the proxy may end up calling another route of
+// this handler, and would let the client pass after any 2xx from that route.
 func requirePath(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isProxiedWithoutPath(r) {
@@ -56,9 +57,9 @@ func requirePath(next http.Handler) http.Handler {
 	})
 }
 
-// isQuestionWithoutPath reports whether a proxy has sent r, and either r or the request of the
-// proxy's client has a target other than a path. Other callers may send a whole URL, as
-// httptest.NewRequest does.
+// isProxiedWithoutPath reports whether r comes from a proxy, which sets X-Forwarded-Uri to its client's
+// target, and either that target or r's own is not a path. A caller that is no proxy may send a whole URL
+// as its target, as httptest.NewRequest does.
 func isProxiedWithoutPath(r *http.Request) bool {
 	clientTargets := r.Header.Values("X-Forwarded-Uri")
 	if len(clientTargets) == 0 {

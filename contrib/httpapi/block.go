@@ -2,7 +2,7 @@ package httpapi
 
 import "github.com/shoal-dev/shoal/internal/backchannel"
 
-// block denies a key for some time, and so pauses its waiters.
+// block denies all requests of a key for some time. Callers of /wait get no turn until the block ends.
 func (a *api) block(c call) (reply, error) {
 	rule, key, err := a.parseTarget(c.ctx, c.fields, rateLimit, "seconds")
 	if err != nil {

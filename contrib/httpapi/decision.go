@@ -13,9 +13,9 @@ type decision struct {
 	Allowed    bool
 	Reason     bucket.Reason
 	Limit      string
-	Remaining  *int64   // omitted if skipped, or decided by slack
+	Remaining  *int64   // nil if unknown: the charge was skipped after another's denial, or slack decided
 	RetryAfter *float64 // null if waiting would not help
-	ResetAfter *float64 // omitted if skipped, or decided by slack
+	ResetAfter *float64 // nil whenever Remaining is nil, and under a concurrency limit
 	Delay      float64
 	Degraded   bool
 	Free       bool
@@ -43,7 +43,8 @@ func newDecision(d bucket.Decision) decision {
 	return answer
 }
 
-// appendTo appends the decision as JSON. With package json that would take longer than the decision.
+// appendTo appends the decision as JSON. It encodes by hand, because package json would take longer to
+// encode a decision than the node takes to make one.
 func (d *decision) appendTo(b []byte) []byte {
 	b = strconv.AppendBool(append(b, `{"allowed":`...), d.Allowed)
 	b = appendString(append(b, `,"reason":`...), d.Reason.String())
@@ -87,7 +88,7 @@ func appendJSON(b []byte, answer any) []byte {
 	if d, ok := answer.(decision); ok {
 		return d.appendTo(b)
 	}
-	text, _ := json.Marshal(answer) // no answer has a type that can fail
+	text, _ := json.Marshal(answer) // the types of all answers can be encoded
 	return append(b, text...)
 }
 

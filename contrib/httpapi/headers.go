@@ -18,21 +18,22 @@ type limitHeaders struct {
 	x          http.Header   // the fields of Options.X, or nil
 }
 
-// headersOf returns the headers for a request with its denial, if any.
+// headersOf returns the headers for a request. denial is nil if the request was admitted.
 func (a *api) headersOf(req *middleware.RemoteRequest, denial *middleware.Denial) (h limitHeaders) {
 	for c, rule := range req.ShownChecks(denial) {
 		d := *c.LatestDecision()
-		d.ResetAfter = ratelimitfields.TimeLeft(d.ResetAfter, c.Age()) // a request to /auth may have queued
+		// Subtract the time that a request to /auth has spent in a queue since the decision.
+		d.ResetAfter = ratelimitfields.TimeLeft(d.ResetAfter, c.Age())
 		h.add(rule, &d, a.options.X)
 		h.adviseRetry(&d)
 	}
 	if denial != nil && denial.ExceedsCapacity {
-		h.retryAfter = 0 // another limit may have set it, but waiting would not help
+		h.retryAfter = 0 // the request can never pass, even if another limit has named a time
 	}
 	return h
 }
 
-// add adds the decision d under the rule in force.
+// add adds the headers that describe the decision d. rule is the rule in force, with any override applied.
 func (h *limitHeaders) add(rule *bucket.Rule, d *bucket.Decision, x httpmw.XFields) {
 	h.lists.Add(rule, d, 0)
 	if x == (httpmw.XFields{}) {
@@ -42,17 +43,18 @@ func (h *limitHeaders) add(rule *bucket.Rule, d *bucket.Decision, x httpmw.XFiel
 		h.x = http.Header{}
 	}
 	httpmw.Responses{Draft: httpmw.NoDraft, X: x}.SetHeaders(h.x, rule, *d)
-	h.x.Del("Retry-After") // see adviseRetry
+	h.x.Del("Retry-After") // adviseRetry chooses one Retry-After for all decisions
 }
 
-// adviseRetry raises Retry-After to the wait that ends the denial d, if there is such a wait.
+// adviseRetry raises Retry-After to d.RetryAfter, if d is a denial that waiting can end.
 func (h *limitHeaders) adviseRetry(d *bucket.Decision) {
 	if !d.Allowed && d.RetryAfter != bucket.Never {
 		h.retryAfter = max(h.retryAfter, d.RetryAfter)
 	}
 }
 
-// withRetryAdvice gives a RetryAfter to a denial that has none, as for a slot or after a wait in vain.
+// withRetryAdvice sets RetryAfter to unknownRetryDelay in a denial whose RetryAfter is 0. That is the case
+// if no slot is free, and after a wait that has timed out.
 func withRetryAdvice(d bucket.Decision) bucket.Decision {
 	if !d.Allowed && d.RetryAfter == 0 {
 		d.RetryAfter = unknownRetryDelay
@@ -78,7 +80,7 @@ func (h *limitHeaders) all(yield func(name, value string) bool) {
 	}
 }
 
-// addTo adds the headers to a response, beside those of any limit around the handler.
+// addTo adds the headers to a response. It keeps the values that a middleware around this handler has set.
 func (h limitHeaders) addTo(header http.Header) {
 	for name, value := range h.all {
 		header.Add(name, value)

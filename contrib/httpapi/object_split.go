@@ -7,10 +7,11 @@ import (
 	"iter"
 )
 
-// This file takes apart JSON that package json has found valid. Decoding it into a map would take
-// longer than the decision, and would silently keep the last of two fields with one name.
+// This file splits JSON that json.Valid has accepted. Decoding the JSON into a map would take longer
+// than the rate limit decision itself, and would silently keep the last of two fields with one name.
 
-// maxFields bounds the search for a repeated field. No call has nearly as many.
+// maxFields is the maximum number of fields in an object. It bounds the search for a repeated field, whose
+// time is quadratic. A valid call has far fewer fields.
 const maxFields = 100
 
 // splitObject returns the fields of a valid JSON object. They share the memory of text.
@@ -71,7 +72,8 @@ func closingQuote(text []byte, i int) int {
 	return i
 }
 
-// unquote returns the content of a valid JSON string. It is never nil.
+// unquote returns the content of a valid JSON string. The result is never nil, even for "", because
+// splitObject uses nil to mean that a name comes next.
 func unquote(text []byte) []byte {
 	if bytes.IndexByte(text, '\\') < 0 {
 		return text[1 : len(text)-1]

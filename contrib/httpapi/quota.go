@@ -46,7 +46,7 @@ func (a *api) importQuota(c call) (reply, error) {
 
 // timeField returns the value of a required field in the format of RFC 3339.
 func (o jsonObject) timeField(field string) (time.Time, error) {
-	text, _ := o.stringField(field) // the message below says more
+	text, _ := o.stringField(field) // after an error, text is empty, and the message below shows the format
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
 		return t, badRequest(field, `expected a date with a time and a zone, such as "2027-01-17T09:30:00Z"`)

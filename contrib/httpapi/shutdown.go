@@ -9,9 +9,10 @@ import (
 
 var errShuttingDown = errors.New("the server is shutting down; ask again")
 
-// servers tells waiting calls and streams that their http.Server shuts down. Server.Shutdown cancels no
-// request, so waiters would hold up each deploy, and then lose their connections. The zero value is
-// ready for use, and safe for concurrent use.
+// servers tells waiting calls and streams that their http.Server shuts down. Server.Shutdown waits for
+// running requests, and doesn't cancel them. Without this signal, a call that waits for 25 s would delay the
+// shutdown until its timeout, and then lose its connection without an answer. The zero value is ready for
+// use, and safe for concurrent use.
 type servers struct {
 	mu       sync.Mutex
 	contexts map[*http.Server]context.Context

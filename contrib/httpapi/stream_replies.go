@@ -11,17 +11,19 @@ import (
 const (
 	// writeTimeout is how long a client may leave its replies unread, once its socket is full.
 	writeTimeout = 10 * time.Second
-	// fullSize is the size in bytes from which replies don't wait for those of further calls.
+	// fullSize is the size in bytes at which the collected replies are written, even if more calls have arrived.
 	fullSize = 16 << 10
 )
 
 // replyWriter collects the replies of a stream, and writes them together. It is safe for concurrent use.
 //
-// Whoever adds replies also flushes them, and the reader does so before it reads more. So
-// a client that reads nothing soon stops its own calls, and its replies don't pile up.
+// The goroutine that adds replies also flushes them, and the stream's reader flushes before it reads more
+// input. If a client stops reading, that flush blocks, so the stream accepts no more of the client's calls, and
+// unsent replies don't pile up.
 type replyWriter struct {
 	conn net.Conn
-	// spare holds the buffer that isn't being filled. Only the goroutine that has taken it may write.
+	// spare holds the second of two buffers: flush writes one while replies are added to the other. The channel
+	// also serves as a lock, because only the goroutine that has taken the spare buffer may write to conn.
 	spare chan []byte
 
 	mu      sync.Mutex
@@ -67,7 +69,7 @@ func (w *replyWriter) flush() error {
 	w.pending = empty
 	w.mu.Unlock()
 	reusable := full[:0]
-	if cap(reusable) > 2*fullSize { // or each stream would keep the memory of its largest burst
+	if cap(reusable) > 2*fullSize { // drop a large buffer, or each stream would keep the memory of its largest burst
 		reusable = nil
 	}
 	defer func() { w.spare <- reusable }()

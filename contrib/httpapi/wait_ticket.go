@@ -11,8 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// waitWithTicket answers one of the calls of a long wait. The first gets a place in line, and the others present
-// its ticket.
+// waitWithTicket answers one call of a wait that may take several calls. If the turn is far away, the first call
+// gets a place in the key's queue, and 202 with a ticket for that place. The later calls send the ticket in the
+// field "receipt", until one gets the turn.
 func (a *api) waitWithTicket(c call) (reply, error) {
 	charge, err := a.parseCharge(c.ctx, c.fields, "book_within", "receipt")
 	if err != nil {
@@ -38,8 +39,8 @@ func (a *api) waitWithTicket(c call) (reply, error) {
 	return a.replyForTicket(c, charge, backchannel.Turn{Decision: d, IsBooked: turn.IsBooked}, isCrowded)
 }
 
-// claimTurn sleeps only for a turn that is seconds away. So it needs no place among the waiters, and goes on during
-// a shutdown.
+// claimTurn answers a call that has a ticket. The call sleeps only if its turn is a few seconds away, and otherwise
+// gets 202 again. Because it is that short, it doesn't count against MaxWaiters, and a shutdown lets it finish.
 func (a *api) claimTurn(c call, charge middleware.RemoteCharge, within time.Duration) (reply, error) {
 	text, err := c.fields.longStringField("receipt")
 	if err != nil {
@@ -63,9 +64,9 @@ func (a *api) claimTurn(c call, charge middleware.RemoteCharge, within time.Dura
 	return a.replyForTicket(c, charge, backchannel.Turn{Decision: d, IsBooked: turn.IsBooked}, false)
 }
 
-// replyForTicket is replyForTurn for a caller that may have a ticket instead.
+// replyForTicket is like replyForTurn, but answers 202 with a ticket if the caller has a place in the queue.
 func (a *api) replyForTicket(c call, charge middleware.RemoteCharge, turn backchannel.Turn, isCrowded bool) (reply, error) {
-	if err := c.ctx.Err(); err != nil { // the caller has hung up, and would use neither a turn nor a place
+	if err := c.ctx.Err(); err != nil { // the caller has hung up, so give its tokens or its place back
 		_ = a.node.Refund(c.ctx, turn.Receipt)
 		return reply{}, err
 	}

@@ -10,8 +10,8 @@ import (
 const defaultMaxWaiters = 2048
 
 // freePlacesPerWaiter is how many places must be free for each caller that already waits for a key,
-// before another may join them. So one key gets a fifth of the places, and busy keys leave room for
-// quiet ones.
+// before another may join them. So one key gets at most a fifth of the places: of 2,048, it stops at
+// 410, when 1,638 are free. Busy keys thus leave room for quiet ones.
 const freePlacesPerWaiter = 4
 
 // waiters bounds the calls that wait, each of which may keep a connection. It is safe for concurrent use.
@@ -23,7 +23,7 @@ type waiters struct {
 
 type waiterKey struct{ rule, key string }
 
-// join takes a place, until leave is called. ok is false if there is none for the key.
+// join takes a place for a caller, until leave is called. ok is false if the key may have no further waiter.
 func (ws *waiters) join(rule *bucket.Rule, key string) (leave func(), ok bool) {
 	k := waiterKey{rule.Name(), key}
 	ws.mu.Lock()
