@@ -22,13 +22,14 @@ type admission struct {
 	undo        func() // refunds the charges; nil unless the request was admitted
 }
 
-// admit decides the descriptors as the middleware does: it charges all of them or none, except that
-// costs already incurred stay charged. finish is called when that work ends, which may be after
-// admit returns.
+// admit decides the descriptors as package httpmw would, and stores the results in them. It charges all
+// descriptors or none, except that a cost which was reported after its request always stays charged. finish
+// is called when the charging has ended, which may be after admit returns.
 //
 // Halfway to Envoy's deadline, admit also peeks at each key separately, and returns the first
-// denial. Otherwise one silent owner could delay the response past the deadline, and Envoy would
-// admit a client that is over another limit.
+// denial. Otherwise one owner that doesn't answer could delay the response past the deadline, and Envoy would
+// admit a client that is over the limit of another descriptor. If such a denial overrules a charge that
+// succeeds later, the charge is refunded.
 func (s *Service) admit(ctx context.Context, descriptors []descriptorState, finish func()) {
 	admitted, isOverruled := make(chan []descriptorState, 1), make(chan bool, 1)
 	defer close(isOverruled)

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// The per-request bounds are too high for Envoy's clients to reach. Otherwise a client could evade
-// its limit, because by default Envoy lets a request pass after an error. Envoy's configuration
+// The bounds on one request are so high that Envoy's clients can't reach them. A client that could exceed a
+// bound would evade its limit, because by default Envoy lets a request pass after an error. Envoy's configuration
 // determines the number of descriptors, and maxRequestSize is over eight times Envoy's 60 KiB limit
 // on headers.
 const (

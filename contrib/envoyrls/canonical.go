@@ -65,8 +65,9 @@ func cleanPath(target string) string {
 	if end := strings.IndexAny(target, "?#"); end >= 0 {
 		target = target[:end]
 	}
-	// Strip parameters both before and after unescaping: a parameter can hide an escaped slash or
-	// an invalid escape, and an escape can hide a parameter.
+	// Strip parameters both before and after unescaping. In /a;x%2Fy, unescaping first would turn a part of
+	// the parameter into a segment, and in /a;%zz it would fail. In /a%3Bx, only unescaping reveals the
+	// parameter.
 	target = withoutParameters(unescape(withoutParameters(target)))
 	return strings.ToLower(path.Clean(target))
 }

@@ -61,10 +61,10 @@ import (
 //
 // # Differences from envoyproxy/ratelimit
 //
-//   - A field at the wrong level, a repeated field and a second document in a file are ignored
-//     too, but the log and [Config.Warnings] name them.
-//   - A value that isn't UTF-8 is a value like any other, and no error, after which Envoy would let
-//     the request pass. A request of over 512 KiB is an error. So if more than eight descriptors
+//   - A field at the wrong level, a repeated field and a second document in a file are ignored, as
+//     they are there, but the log and [Config.Warnings] name them.
+//   - A value that isn't UTF-8 is treated like any other value. If it were an error, Envoy would
+//     let the request pass. A request of over 512 KiB is an error. So if more than eight descriptors
 //     copy a client's header, lower Envoy's max_request_headers_kb until they fit.
 //   - A descriptor with a hits_addend of 0 passes until the limit is used up, not until it is
 //     exceeded.
@@ -152,8 +152,8 @@ func (c *Config) Find(domain string, entries []*common.RateLimitDescriptor_Entry
 }
 
 // Warnings returns a *rules.Error for each of the first 100 parts of the files that have no effect,
-// here as in envoyproxy/ratelimit: a field at the wrong level, a repeated field, a second document.
-// Log them.
+// here as in envoyproxy/ratelimit: a field at the wrong level, a repeated field, a second document, or a
+// name with an invisible character. [Service.Use] logs them.
 func (c *Config) Warnings() []error { return slices.Clone(c.warnings) }
 
 // All returns the rules in the order of the files, for example to change their modes.

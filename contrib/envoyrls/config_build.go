@@ -45,9 +45,9 @@ func (b *builder) config() (*Config, error) {
 
 // modeOf returns the mode that the options give to a rule.
 func modeOf(options []bucket.RuleOption) bucket.Mode {
-	largest := alignedWindow(math.MaxUint32, units[0].per) // fits any slack that a file's limit fits
+	largest := alignedWindow(math.MaxUint32, units[0].per) // large, so that an option for slack is valid for it
 	rule, err := bucket.NewRule("mode", []bucket.Limit{largest}, options...)
-	if err != nil { // the builder reports invalid options for each limit of the files
+	if err != nil { // addRule reports invalid options, for each limit of the files
 		return bucket.Enforce
 	}
 	return rule.Mode()

@@ -42,7 +42,7 @@ type (
 		Name      string               `yaml:"name"`
 		Replaces  []*replacedLimit     `yaml:"replaces"`
 		Unit      string               `yaml:"unit"`
-		Requests  yaml.Node            `yaml:"requests_per_unit"` // may be anything if Unlimited is set
+		Requests  yaml.Node            `yaml:"requests_per_unit"` // decoded only if Unlimited is false
 		Unlimited yamlBool             `yaml:"unlimited"`
 		Other     map[string]yaml.Node `yaml:",inline"`
 	}
@@ -153,7 +153,8 @@ func (d *diagnostics) resolveDuplicates(content []*yaml.Node) (result []*yaml.No
 	for field := range slices.Chunk(content, 2) {
 		key, value := field[0], field[1]
 		if key.ShortTag() == "!!merge" {
-			// In a merge list the first mapping wins, so append the fields seen so far to its end.
+			// The merged fields must override the fields seen so far. In the list of a merge key, the first
+			// mapping wins, so move the earlier fields into a mapping at the end of that list.
 			sources := append(mergedMappings(key, value), &yaml.Node{Kind: yaml.MappingNode, Content: result})
 			result = []*yaml.Node{key, {Kind: yaml.SequenceNode, Content: sources}}
 			continue

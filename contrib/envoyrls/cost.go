@@ -39,7 +39,8 @@ func (s *Service) costMarkOf(ctx context.Context, d *common.RateLimitDescriptor)
 // cost returns the cost of a descriptor in tokens, and when it is incurred. A refund is negative.
 func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor, mark costMark) (int64, middleware.CostTiming) {
 	tokens := hits(request, d, mark)
-	// Without a mark, only a descriptor's own hits_addend is taken to come from the response.
+	// Without a mark, guess: a hits_addend above 1 in the descriptor itself is usually a cost that Envoy
+	// reports after the response, whereas the hits_addend of the whole request is known in advance.
 	looksReported := mark == unmarked && d.GetHitsAddend() != nil && tokens > 1
 	switch {
 	case d.GetIsNegativeHits() && tokens > 0:
@@ -52,7 +53,7 @@ func cost(request *rls.RateLimitRequest, d *common.RateLimitDescriptor, mark cos
 	return tokens, middleware.InAdvance
 }
 
-// hits returns the hits_addend that applies to a descriptor.
+// hits returns the hits_addend that applies to a descriptor: its own, or else that of the request.
 func hits(request *rls.RateLimitRequest, d *common.RateLimitDescriptor, mark costMark) int64 {
 	if own := d.GetHitsAddend(); own != nil {
 		return int64(min(own.Value, maxHits))

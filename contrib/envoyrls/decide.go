@@ -43,7 +43,8 @@ func (s *Service) decideAll(ctx context.Context, descriptors []descriptorState) 
 	return false, nil
 }
 
-// isRequestOverLimit reports whether a request is over the limit.
+// isRequestOverLimit reports whether a request must be denied. One descriptor that is over its limit is
+// enough, except in quota mode: those descriptors deny the request only if all of them are over their limits.
 func isRequestOverLimit(descriptors []descriptorState) bool {
 	quotas, quotasOver := 0, 0
 	for i := range descriptors {

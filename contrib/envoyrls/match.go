@@ -69,6 +69,7 @@ func (t *tree) children(e *common.RateLimitDescriptor_Entry) iter.Seq2[*tree, []
 		if child := t.exact[keyValue{e.GetKey(), e.GetValue()}]; child != nil && !yield(child, nil) {
 			return
 		}
+		// An IPv6 address also matches a rule for its /64.
 		value := t.keyOf(e.GetValue())
 		if child := t.exact[keyValue{e.GetKey(), value}]; value != e.GetValue() && child != nil {
 			if !yield(child, nil) {

@@ -90,7 +90,8 @@ func (s *Service) inlineRule(domain string, entries []*common.RateLimitDescripto
 	if !ok {
 		return nil
 	}
-	// The unit is a part of the name, so limits with different units have different buckets.
+	// The unit is a part of the name, as in edge/tenant#minute, so limits with different units have different
+	// buckets.
 	name := ruleName(ruleNameForKeys(domain, entries) + "#" + strings.ToLower(u.name))
 	rule, _ := bucket.NewRule(name, []bucket.Limit{alignedWindow(int64(own.RequestsPerUnit), u.per)}, s.inlineRuleOptions(m)...) // New validated the options
 	return rule

@@ -31,8 +31,9 @@ func (s *Service) response(request *rls.RateLimitRequest, descriptors []descript
 	response.Statuses = make([]*rls.RateLimitResponse_DescriptorStatus, len(descriptors))
 	for i := range descriptors {
 		status := descriptors[i].status()
-		// Envoy's X-RateLimit headers show the first of the limits with the fewest tokens. In a
-		// tie, that could be a limit that has tokens again before the next request can pass.
+		// Envoy's X-RateLimit headers show the first of the limits with the fewest tokens. If a limit per
+		// second and one per day both have 0 left, Envoy could tell the client to retry in a second. So of
+		// the limits with 0 left, report only the strictest.
 		if followsRules && status.LimitRemaining == 0 && &descriptors[i] != strictest {
 			status.CurrentLimit = nil
 		}
@@ -74,7 +75,8 @@ func (desc *descriptorState) status() *rls.RateLimitResponse_DescriptorStatus {
 }
 
 // remaining returns the tokens to report. As in envoyproxy/ratelimit, a denial has none, even if a
-// smaller cost would pass. Otherwise Envoy's headers could show an allowing limit with fewer tokens.
+// smaller cost would pass. Envoy's headers show the limit with the fewest tokens, so with the true number
+// they could show another limit than the one that has denied the request.
 func remaining(d *bucket.Decision) int64 {
 	if !d.Allowed {
 		return 0
@@ -154,8 +156,8 @@ func (desc *descriptorState) report() middleware.Report {
 	return middleware.Report{Rule: desc.Rule, Key: backchannel.EscapeKey(desc.Key), Decision: &desc.decision}
 }
 
-// reportOf returns the decision for the span of a request, given the results of decideAll. Unlike the
-// response, the span also shows rules that aren't enforced.
+// reportOf returns the decision that the request's trace span shows: the one nearest to a denial. over and
+// err are the results of decideAll. Unlike the response, the span also shows rules that aren't enforced.
 func reportOf(descriptors []descriptorState, over bool, err error) (nearest middleware.Report) {
 	if err != nil {
 		return nearest

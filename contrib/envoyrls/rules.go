@@ -155,7 +155,7 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 		switch {
 		case !hasValue:
 			t = t.ensureAnyValueChild(key)
-		case problem != nil: // don't normalize an invalid rule, which could then match too much
+		case problem != nil: // normalized, the invalid path /a?b=1 would become /a, and match too much
 			t = t.ensureChild(key, value)
 		default:
 			t = t.ensureChild(key, canonicalValue(key, value))

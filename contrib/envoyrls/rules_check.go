@@ -44,7 +44,8 @@ func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	return nil
 }
 
-// checkedTables has the result of checkTable for each table, because all plans of a rule share one.
+// checkedTables caches the result of checkTable for each table of exceptions. All plans of a rule share a
+// table, which would otherwise be checked again for each plan.
 type checkedTables map[*exception.Table]error
 
 // checkExceptions returns an error for the first exception of a rule that no descriptor can match.
@@ -80,8 +81,9 @@ func keysWithoutValue(name string) (keys []string) {
 	return keys
 }
 
-// checkExceptionKey returns an error if no values of the entries with these keys have a limiter key
-// that an exception for text covers.
+// checkExceptionKey returns an error if an exception for the limiter key text can match no descriptor. keys is
+// the result of keysWithoutValue. For example, the limiter keys of the rule edge/tenant/path look like
+// "acme/%2Flogin", so an exception for "acme" never matches.
 func checkExceptionKey(keys []string, text string) error {
 	if len(keys) == 0 && text != "" {
 		return errors.New("each key in the rule's name has a value, so all descriptors share one bucket; remove a value from the name (a renamed rule starts at zero)")

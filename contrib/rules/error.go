@@ -57,7 +57,7 @@ func (p *parser) addError(n *yaml.Node, rule string, err error) {
 }
 
 // problemText describes an error from package bucket on one line. That package wraps each problem
-// once, with the name of the rule, which an Error has already.
+// once, to add the name of the rule. problemText removes that wrapper, because an Error prints the name itself.
 func problemText(err error) string {
 	var problems []string
 	for _, problem := range split(cmp.Or(errors.Unwrap(err), err)) {

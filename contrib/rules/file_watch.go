@@ -34,6 +34,7 @@ func (f *File) run(w watcher) {
 			w.update(readContent(f.path))
 			answer <- f.Err()
 		case <-checks:
+			// Wait until two polls find the same content, because a writer may be halfway through the file.
 			found := readContent(f.path)
 			if found.hash == w.polledHash {
 				w.update(found)
@@ -79,8 +80,9 @@ func abridge(names []string) []string {
 // reuseUnchanged replaces each unchanged rule in s with its instance from old. It returns the names
 // of the new and changed rules.
 func (s *Set) reuseUnchanged(old *Set) (changed []string) {
-	// Keep the unchanged tables too. Otherwise each plan that changes would hold another copy of the
-	// exceptions that it shares with the others.
+	// Reuse the unchanged tables of exceptions first. All plans of a rule share one table. Without this step,
+	// the unchanged plans would keep the old table and a changed plan would get an equal new one, so each
+	// reload could add a copy. It also lets isSame compare tables by their pointers.
 	for name, table := range s.exceptions {
 		if before := old.exceptions[name]; before != nil && before.Equal(table) {
 			s.exceptions[name] = before

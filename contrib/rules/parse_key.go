@@ -9,7 +9,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
-// The ways in which people and other programs write addresses. Keys that only begin with an address,
+// These patterns make up addressLike, which matches both valid and mistyped addresses, such as 10.0.0.* or
+// 10.0.0.1-9. Keys that only begin with an address,
 // such as 10.0.0.1/admin or 10.0.0.1|42, match none of them.
 const (
 	octet      = `(\d{1,3}|x{1,3})`
@@ -28,7 +29,7 @@ const (
 var addressLike = regexp.MustCompile(`(?i)^ *` + address + `(` + separator + `+` + address + `)*[ ,;]*$`)
 
 // checkKey records an error and returns false if the key of an exception is a mistyped address or
-// network. It would count as the name of a customer, and match nobody.
+// network. Such a key would be taken for the name of a customer, and match no client.
 func (p *parser) checkKey(f field, rule string) bool {
 	if network, err := netip.ParsePrefix(f.name); err == nil && network != network.Masked() {
 		p.errorf(f.key, rule, "the network %v has host bits set; use %v, or the address alone", network, network.Masked())

@@ -10,11 +10,12 @@ import (
 // plans holds the rules that a name under exceptions stands for: a rule with its plans, or one plan.
 type plans struct {
 	all []*bucket.Rule
-	// byLimit spares each exception from trying all plans.
+	// byLimit lists the plans that have a given limit, so that checkFit needn't try each exception on
+	// every plan.
 	byLimit map[limitKey][]*bucket.Rule
 }
 
-// limitKey is how a change refers to a limit: by its period, and optionally by its name.
+// limitKey is how a change refers to a limit: by its algorithm and period, and optionally by its name.
 type limitKey struct {
 	name      string
 	algorithm bucket.Algorithm
@@ -46,7 +47,8 @@ func newPlans(all []*bucket.Rule) plans {
 	return plans{all, byLimit}
 }
 
-// checkFit returns the error of the first plan, unless the change fits one of the plans.
+// checkFit returns nil if the change can be applied to at least one plan. Otherwise it returns the error of
+// applying the change to the first plan.
 func (p plans) checkFit(change bucket.Change) error {
 	candidates := p.all
 	for _, l := range change.Limits {

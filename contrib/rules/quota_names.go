@@ -8,9 +8,12 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// quotaNames finds plans that are meant to share a quota, but don't: one names its calendar limit quota, and
-// the other omits that name, or spells it with capitals. Any other name may be meant to count apart, as for
-// a trial. The map has the first plan with such a limit.
+// quotaNames finds plans that are meant to share a quota, but don't. Plans share the usage of a limit only if
+// it has the same name in both. So if one plan has "quota = 1000/month calendar", and another omits the name
+// or writes "Quota =", a customer who changes the plan starts at zero. Any other name, such as "trial =", is
+// taken to count apart on purpose.
+//
+// For each rule and period, the map has the first plan with a calendar limit that is unnamed or named quota.
 type quotaNames map[quotaPeriod]*bucket.Rule
 
 type quotaPeriod struct {
@@ -18,7 +21,8 @@ type quotaPeriod struct {
 	per  time.Duration
 }
 
-// conflictOf returns an earlier plan that shares no quota of some period with plan, or nil.
+// conflictOf records the quotas of plan. It returns an earlier plan whose quota of the same period is named
+// differently, or nil.
 func (first quotaNames) conflictOf(plan *bucket.Rule) *bucket.Rule {
 	for _, l := range quotasOf(plan) {
 		period := quotaPeriod{plan.Name(), l.Per}

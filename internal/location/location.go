@@ -9,8 +9,9 @@ import (
 )
 
 // IsDirectory reports whether text is a path, rather than a URL, a connection string, a secret in
-// JSON or an unexpanded $(VARIABLE). A path that begins with a slash, a backslash, "./" or "../" may
-// have the characters that are typical of those. A Windows drive may come first. The result is the
+// JSON or an unexpanded $(VARIABLE). Those are recognized by characters such as : = @ $ and quotes. A path
+// may have such characters too if it begins with a slash, a backslash, "./" or "../", optionally after a
+// Windows drive, and doesn't seem to contain a password. The result is the
 // same on all platforms.
 func IsDirectory(text string) bool {
 	if strings.Contains(text, "://") || hasPassword(text) {
