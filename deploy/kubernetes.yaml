@@ -51,8 +51,8 @@ metadata:
 spec:
   # The autoscaler sets the number of replicas, because each "kubectl apply" would reset a number
   # here. If you remove the autoscaler, add "replicas: 3".
-  # A new pod that can't reach the others, as in an outage of DNS, becomes ready without their counts.
-  # The old pods must stay until it has found them, or a deploy resets all quotas.
+  # A new pod that can't reach the other pods, as in an outage of DNS, becomes ready without their counts.
+  # This delay keeps the old pods until the new one has found them. Otherwise a deploy would reset all quotas.
   minReadySeconds: 60
   strategy:
     # A pod with a wrong secret never becomes ready, so the deploy stalls and the old pods stay.
@@ -78,7 +78,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: shoal}
-          matchLabelKeys: [pod-template-hash] # old pods of a deploy don't count
+          matchLabelKeys: [pod-template-hash] # spread only the pods of one version, not old and new together
       containers:
         - name: replica
           image: shoal-demo
@@ -98,7 +98,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SHOAL_ZONE # the owner of a key and its standby are on different machines
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            - {name: SHOAL_CLUSTER, value: $(POD_NAMESPACE)/shoal} # environments with the same Secret stay apart
+            # The namespace keeps environments apart, even if they have the same Secret.
+            - {name: SHOAL_CLUSTER, value: $(POD_NAMESPACE)/shoal}
             - {name: SHOAL_BIND, value: ":7946"}
             - {name: SHOAL_ADVERTISE, value: "[$(POD_IP)]"} # IPv4 or IPv6
             - {name: SHOAL_SEEDS, value: "shoal-peers:7946,shoal-join:7946"}
@@ -110,7 +111,7 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 1
-            timeoutSeconds: 15 # an overloaded replica is slow, and the others would get its load
+            timeoutSeconds: 15 # if a slow replica failed its probe, its load would overload the other replicas
           livenessProbe: # doesn't depend on other replicas
             httpGet: {path: /healthz, port: http}
             initialDelaySeconds: 5

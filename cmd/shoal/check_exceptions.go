@@ -15,8 +15,8 @@ import (
 )
 
 // exceptionPrinter prints the exceptions of a file's rules. All plans of a rule share its exceptions,
-// so it lists each group once, and checks a plan against whole groups. Otherwise a thousand plans
-// with a thousand exceptions would take a million lines.
+// so printing each exception under each plan would take a million lines for a thousand of both. The printer
+// therefore sorts the exceptions into groups, lists each group once, and checks a plan against whole groups.
 type exceptionPrinter struct {
 	w      io.Writer
 	groups map[*exception.Table][]*group
@@ -64,7 +64,8 @@ func groupsOf(table *exception.Table) (groups []*group) {
 	return groups
 }
 
-// shapeOf returns the text of a change without its numbers. A count of 0 stays, for isForOtherPlans.
+// shapeOf returns the text of a change with each count replaced by 1, and without bursts. A count of 0 stays
+// 0, because isForOtherPlans treats it differently.
 func shapeOf(c bucket.Change) string {
 	c.Limits = slices.Clone(c.Limits)
 	for i, l := range c.Limits {
@@ -74,7 +75,8 @@ func shapeOf(c bucket.Change) string {
 }
 
 // isForOtherPlans reports whether a change only resizes named limits that a plan doesn't have, such
-// as a quota under a plan without one. A count of 0 is meant to lock a key out under every plan.
+// as a quota under a plan without one. Such an exception deserves no warning under this plan. A count of 0
+// does deserve one, because it is meant to lock a key out under every plan.
 func isForOtherPlans(plan *bucket.Rule, c bucket.Change) bool {
 	concernsPlan := func(l bucket.Limit) bool {
 		isOwn := slices.ContainsFunc(plan.Limits(), func(own bucket.Limit) bool { return own.Name == l.Name })
@@ -83,7 +85,8 @@ func isForOtherPlans(plan *bucket.Rule, c bucket.Change) bool {
 	return !c.HasMode && !slices.ContainsFunc(c.Limits, concernsPlan)
 }
 
-// list prints the exceptions, or refers to the plan under which they are listed if that is shorter.
+// list prints the group's exceptions. If the group has several, and they were printed under an earlier plan,
+// list only refers to that plan.
 func (g *group) list(w io.Writer, rule *bucket.Rule) {
 	if g.listedUnder != nil && len(g.exceptions) > 1 {
 		fmt.Fprintf(w, "  except for %s, as under %s\n", describeKeys(g.exceptions[0].Key, len(g.exceptions)), g.listedUnder.FullName())

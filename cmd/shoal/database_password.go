@@ -16,17 +16,17 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// Without sslmode, the connection is encrypted, but anybody can pose as the server. If that server
-// asks for the password in clear or as MD5, it learns enough to log in. With SCRAM it doesn't.
+// If the user sets no sslmode, the sidecar encrypts its connection to PostgreSQL, but doesn't verify the server,
+// so anybody can pose as the server. An impostor that asks for the password in clear or as MD5 learns enough
+// to log in to the real server. With SCRAM, it doesn't.
 
-// noWeakAuth is the require_auth that refuses those two methods.
+// noWeakAuth is the value of the parameter require_auth that refuses to send a password in clear or as MD5.
 const noWeakAuth = "!password,!md5"
 
 var errWeakAuth = errors.New("the database asks for the password in clear or as MD5, but its certificate isn't verified, so it may be an impostor; " +
 	"add sslmode=verify-full to the URL, with sslrootcert for a private CA, or let the server use scram-sha-256, or accept the risk with sslmode=require")
 
-// guardPassword keeps the password from servers that aren't verified, unless the user has chosen
-// the methods.
+// guardPassword sets noWeakAuth if any of the hosts isn't verified, unless the user has set require_auth.
 func guardPassword(config *pgx.ConnConfig) {
 	hasUnverifiedHost := isUnverified(config.TLSConfig) ||
 		slices.ContainsFunc(config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return isUnverified(f.TLSConfig) })
@@ -35,8 +35,9 @@ func guardPassword(config *pgx.ConnConfig) {
 	}
 }
 
-// isUnverified reports whether a connection under sslmode=require accepts any certificate. It
-// doesn't if there is a root certificate. c is nil for a Unix socket, which nobody else can open.
+// isUnverified reports whether a connection under sslmode=require accepts any certificate. With a
+// root certificate, pgx verifies the server even in that mode. c is nil for a Unix socket, which needs no
+// verification, because no host on the network can pose as it.
 func isUnverified(c *tls.Config) bool {
 	return c != nil && c.InsecureSkipVerify && c.VerifyPeerCertificate == nil
 }
@@ -49,7 +50,8 @@ type databaseConnector struct {
 
 // Connect implements driver.Connector.
 func (c *databaseConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	// The error of pgx has no type, but its frontends know what each server has asked for.
+	// pgx reports a refusal under require_auth only as text. To recognize one, keep the protocol frontend of
+	// each attempt, which remembers the method of authentication that the server has asked for.
 	var frontends []*pgproto3.Frontend
 	config := c.config
 	config.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {

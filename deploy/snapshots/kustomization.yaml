@@ -14,7 +14,8 @@ patches:
       - {op: remove, path: /spec/template/spec/topologySpreadConstraints/0/matchLabelKeys}
       - {op: add, path: /spec/serviceName, value: shoal-peers}
       # Start all pods together, because each volume has only some of the counts. If you create
-      # the StatefulSet again over old volumes, run "kubectl scale" at once, with the former number.
+      # the StatefulSet again over old volumes, run "kubectl scale" at once, with the former number of
+      # replicas. Until a volume's pod runs, the keys on that volume count from zero.
       - {op: add, path: /spec/podManagementPolicy, value: Parallel}
       # Close needs up to 10 s more for the last snapshot.
       - {op: replace, path: /spec/template/spec/terminationGracePeriodSeconds, value: 50}
