@@ -139,7 +139,7 @@ func TestFindKnowsTheOwnLimit(t *testing.T) {
 	}})
 	serveBy(s.node, db.of)("big", 20)
 	w := s.browse("/peek", form("field:header X-Tenant", "big"))
-	s.wantCards(w, "tenant warn: 20 used. That leaves 0 if")
+	s.wantCards(w, "tenant plain: 20 of 50 used") // the key is the customer's name
 
 	w = s.browse("/peek", form("field:customer", "big", "field:header X-Tenant", "big"))
 	s.want(w, "20 of 50 used, 30 left")

@@ -57,6 +57,7 @@ type Proposal struct {
 type auditRecord struct {
 	rule, digest, change string
 	until                time.Time
+	customer             string // see find.Target
 	endedNote            string // the note of the override that the action ends
 }
 
@@ -109,7 +110,7 @@ func (p Proposal) LogAttrs(form url.Values, done Result) (attrs []any) {
 	r := p.record
 	for _, attr := range [][2]string{
 		{"rule", cmp.Or(r.rule, form.Get("rule"))}, {"digest", r.digest}, {"change", r.change},
-		{"note", cmp.Or(form.Get("note"), r.endedNote)}, {"id", done.ID},
+		{"note", noteOf(r.customer, cmp.Or(form.Get("note"), r.endedNote))}, {"id", done.ID},
 	} {
 		if attr[1] != "" {
 			attrs = append(attrs, attr[0], attr[1])

@@ -20,6 +20,7 @@ import (
 type scope struct {
 	name        string         // rule or plan name; "" for all rules
 	key, digest string         // "" for all keys
+	customer    string         // see find.Target
 	description string         // description for the confirmation prompt
 	rules       []*bucket.Rule // known rules that match name, without overrides applied
 	// The key's buckets under the plans that the customer may have, and their present state. Their rules are
@@ -57,7 +58,7 @@ func (a *actions) scopeOfKey(ctx context.Context, targets []find.Target, name st
 		return scope{}, errors.New("an override can't apply to the empty key; change the rule's limits instead, or set them to 0 to block all requests")
 	}
 	found, err := a.judge().Inspect(ctx, targets, 1)
-	s := scope{name: name, key: t.Key, digest: a.node.Locate(t.Rule, t.Key).Digest, description: wording.Bucket(t, name), targets: targets, found: found}
+	s := scope{name: name, key: t.Key, customer: t.Customer, digest: a.node.Locate(t.Rule, t.Key).Digest, description: wording.Bucket(t, name), targets: targets, found: found}
 	isTarget := map[string]bool{}
 	for _, t := range targets {
 		s.rules, isTarget[t.Rule.FullName()] = append(s.rules, t.OwnRule()), true

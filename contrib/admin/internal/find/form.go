@@ -91,8 +91,8 @@ func readingsOf(form url.Values, source catalog.Source) (readings []catalog.Valu
 	return readings
 }
 
-// CustomerName returns the input for Options.Find in a form, or "".
-func CustomerName(form url.Values) string {
+// customerName returns the input for Options.Find in a form, or "".
+func customerName(form url.Values) string {
 	return strings.TrimSpace(form.Get(FieldPrefix + customerField))
 }
 

@@ -36,6 +36,7 @@ type Target struct {
 	IsSharedByAll bool // the key doesn't depend on the customer
 	Origin        Origin
 	Input         string        // what the operator has entered to get Key, or "" if the form has the key itself
+	Customer      string        // the name for which Finder.Find has returned this bucket, or ""
 	Entered       bucket.Change // the customer's own limits, as far as the operator has entered them
 }
 
@@ -82,15 +83,29 @@ func (f *Finder) Targets(ctx context.Context, form url.Values) ([]Target, error)
 	if err != nil || len(targets) > 0 {
 		return onPlan(targets, form.Get(PlanField)), err
 	}
-	if form.Get("text") != "" {
-		byName := maps.Clone(form)
-		byName.Del("text")
-		if current, _ := f.targets(ctx, byName); len(current) > 0 {
-			rule := current[0].Rule
-			return nil, ConflictError(fmt.Sprintf("the rule %s has changed, and is now %s; nothing was done, so check the customer again", rule.FullName(), rule.Text()))
+	return nil, cmp.Or(f.otherRuleError(ctx, form), f.missingInputError(form))
+}
+
+// otherRuleError explains why a form selects no bucket, if the customer has another plan than the form
+// names, or the rule has another text. Otherwise it returns nil.
+func (f *Finder) otherRuleError(ctx context.Context, form url.Values) error {
+	name, _, hasPlan := strings.Cut(form.Get("rule"), "@")
+	if !hasPlan && form.Get("text") == "" {
+		return nil
+	}
+	byName := maps.Clone(form)
+	byName.Set("rule", name)
+	byName.Del("text")
+	current, _ := f.targets(ctx, byName)
+	for _, t := range current {
+		if MatchesName(t.Rule, form.Get("rule")) {
+			return ConflictError(fmt.Sprintf("the rule %s has changed, and is now %s; check the customer again", t.Rule.FullName(), t.Rule.Text()))
 		}
 	}
-	return nil, f.missingInputError(form)
+	if i := slices.IndexFunc(current, func(t Target) bool { return t.Origin == Supplied }); i >= 0 {
+		return ConflictError(fmt.Sprintf("the customer has %s, and not %s; check the customer again", current[i].Rule.FullName(), form.Get("rule")))
+	}
+	return nil
 }
 
 // onPlan leaves out the other plans of each rule that has the given one. A rule without it keeps them all.
@@ -166,7 +181,7 @@ func EnterChecked(targets []Target, form url.Values) {
 // missingInputError says what a form needs to select a bucket.
 func (f *Finder) missingInputError(form url.Values) error {
 	name := form.Get("rule")
-	if name != "" && len(f.RulesNamed(name)) == 0 && CustomerName(form) == "" {
+	if name != "" && len(f.RulesNamed(name)) == 0 && customerName(form) == "" {
 		return NotFoundError(fmt.Sprintf("no rule has the name %q", name))
 	}
 	if name == "" && !hasInput(form) {
