@@ -323,7 +323,7 @@ func TestInvalidQuestionIsWithdrawn(t *testing.T) {
 		link := s.submit("/reset", form("rule", "api@free", "key", "acme"))
 		held := press(s.send("GET", link, nil), "confirmed")
 		s.ask("POST", "/reset", form("rule", "api@free", "key", "acme"))
-		s.wantResult(s.send("GET", link, nil), "bad", "so nothing has changed")
+		s.wantResult(s.send("GET", link, nil), "bad", "Nothing has changed: api: the key has no usage")
 		s.take("acme")
 		s.wantResult(s.browse("/reset", held), "bad", "was refused")
 	})

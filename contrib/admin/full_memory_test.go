@@ -26,8 +26,8 @@ func TestKeyWithoutRoom(t *testing.T) {
 
 		for _, tt := range [][2]string{{"/reset", "ann"}, {"/give", "ann"}, {"/give", "penalized"}} {
 			w := s.ask("POST", tt[0], form("rule", "login", "key", tt[1], "tokens", "1"))
-			if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "nothing has changed; raise MaxMemory") {
-				t.Errorf("POST %s for %s = %d %s, want 404, and that nothing has changed", tt[0], tt[1], w.Code, w.Body)
+			if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "with others; raise MaxMemory") {
+				t.Errorf("POST %s for %s = %d %s, want 404, and the remedy", tt[0], tt[1], w.Code, w.Body)
 			}
 		}
 

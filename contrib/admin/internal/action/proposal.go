@@ -39,7 +39,7 @@ func ByPath(finder *find.Finder) map[string]Action {
 const (
 	ConfirmedField = "confirmed" // the question's ID, if the operator has confirmed it
 	AskedField     = "asked"     // the time of the question, from which a duration counts
-	IDField        = "id"        // the override to end, or the one that the kill switch will create
+	IDField        = "id"        // the override to end, the one that the kill switch will create, or see premise
 )
 
 // A Proposal is a validated action that is ready to run.
@@ -47,10 +47,9 @@ type Proposal struct {
 	Question string           // confirmation prompt for browsers
 	Warning  string           // caveat to show with the prompt, or ""
 	Effects  format.Sentences // predicted changes, one sentence each
-	// BlockedFor is the time left of the longest block that the question names; see checkBlock.
-	BlockedFor time.Duration
-	Run        func() (Result, error)
-	record     auditRecord
+	Run      func() (Result, error)
+	record   auditRecord
+	premise  premise
 }
 
 // auditRecord describes an action for the log. It omits the key, which may be a credential.

@@ -6,6 +6,10 @@
 // It then records its outcome for the others. So a crash may lose one claim, and a frozen replica
 // stops no click. A click that such a replica holds has lost when it runs again. A request that doesn't
 // win abandons its claims, so the entries also show when nobody has won.
+//
+// A single entry for each question would be much simpler, but has two faults. If its owner crashes or is
+// replaced before the claim is copied, the next click wins again, and a refund runs twice. And while its
+// owner is frozen, no click can win, so with three replicas a third of all questions can't be answered.
 package answers
 
 import (
