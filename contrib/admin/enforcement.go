@@ -81,7 +81,8 @@ func (e enforcement) hasOffEnded(r cluster.RecentStatus) bool {
 	return time.Since(e.offEnded) < r.OffEpisode.SinceLast+overrideDelay
 }
 
+// describeOffDecisions speaks of checks, because the node counts a request once for each of its rules.
 func describeOffDecisions(r cluster.RecentStatus) string {
-	return fmt.Sprintf("In the last 5 minutes, %s passed a rule that was off, the last one %s ago.",
-		format.Plural(r.Off, "request"), format.Duration(r.OffEpisode.SinceLast))
+	return fmt.Sprintf("In the last 5 minutes, rules that were off skipped %s, the last one %s ago. A request has one check for each of its rules.",
+		format.Plural(r.Off, "check"), format.Duration(r.OffEpisode.SinceLast))
 }

@@ -196,7 +196,7 @@ func TestFirstLineNamesRuleThatIsOff(t *testing.T) {
 		time.Sleep(time.Hour)
 		r.MustTake(bucket.MustRule("api", "1/day; mode off"), "alice", 1)
 		time.Sleep(5 * time.Second)
-		page.want(page.ask("GET", "/", nil), "1 request passed a rule that was off")
+		page.want(page.ask("GET", "/", nil), "rules that were off skipped 1 check,")
 		time.Sleep(2 * time.Minute)
 		page.want(page.ask("GET", "/", nil), "This replica counts alone")
 		time.Sleep(5 * time.Minute)

@@ -40,7 +40,7 @@ func TestSlotsAreShownAndFreed(t *testing.T) {
 		s.wantNot(page, "Give tokens back")
 		s.want(s.ask("POST", "/give", form("rule", "slots", "key", "acme", "tokens", "1")), "reset the key to end its leases")
 
-		s.want(s.browse("/reset", acme), "counts again at its next renewal, and requests that run in a Go service keep their slots")
+		s.want(s.browse("/reset", acme), "so more than the limit can run at once")
 		page = s.confirm("/reset", rowForm(page, "reset"))
 		s.wantResult(page, "good", "leases have ended")
 		s.want(page, "Slots: from 2 used to 1.")
@@ -79,6 +79,6 @@ func TestSlotsUnderOwnLimits(t *testing.T) {
 		s.wantResult(page, "warn", "But the key is still denied under slots. 4 of 3 slots used")
 		s.want(page, "Now 3 concurrent<input")
 		s.want(s.browse("/limit", lower("4 concurrent")), "from 3 concurrent to 4 concurrent.")
-		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 4 used to 0.", "A lease whose holder still runs counts again at its next renewal, and requests that run in a Go service keep their slots.")
+		s.wantEffects(s.ask("POST", "/reset", acme), "Slots: from 4 used to 0.", "If a worker still runs, its lease counts again at its next renewal, so more than the limit can run at once. Requests that run in a Go service keep their slots.")
 	})
 }

@@ -362,9 +362,10 @@ func TestKillSwitchSaysWhatItSpares(t *testing.T) {
 	_, _ = client.Get("http://provider.example/")
 	off := form("all", "rules", "mode", "off", "until", "1h")
 	for _, w := range []*httptest.ResponseRecorder{s.browse("/mode", off), s.ask("POST", "/mode", off)} {
-		s.want(w, "affect package outgoing")
+		s.want(w, "jobs that wait for their turn")
 		s.want(w, "login: from mode enforce to off")
 		s.wantNot(w, "stronger override")
+		s.wantNot(w, "Counting stops")
 		for _, name := range []string{"slots", "sms", "provider"} {
 			s.want(w, name+": not affected, and stays in mode enforce.")
 		}
@@ -372,6 +373,7 @@ func TestKillSwitchSaysWhatItSpares(t *testing.T) {
 	s.want(s.ask("GET", "/", nil), degraded)
 	for _, name := range []string{"slots", "sms", "provider"} {
 		shadow := form("rule", name, "all", "keys", "mode", "shadow", "until", "1h")
+		s.want(s.browse("/mode", shadow), "Counting stops at each limit")
 		s.want(s.browse("/mode", shadow), name+": from mode enforce to shadow")
 		s.want(s.ask("POST", "/mode", shadow), name+": from mode enforce to shadow")
 	}

@@ -11,7 +11,11 @@ import (
 )
 
 // KillSwitchCaveat tells the operator which rules the kill switch doesn't affect.
-const KillSwitchCaveat = "It doesn't affect package outgoing, Node.Wait, Node.AdmitJob, the API's /wait, concurrency limits or rules with policy deny; switch those individually. Calls to a provider that you pace with Take or /take are no longer paced."
+const KillSwitchCaveat = "It doesn't affect the service's calls to providers, jobs that wait for their turn, concurrency limits, " +
+	"or rules with policy deny, such as logins; switch those under Rules. But calls that the service checks like a client's request are no longer paced."
+
+// ShadowCaveat tells the operator what mode shadow counts.
+const ShadowCaveat = "Counting stops at each limit: requests beyond it are let in, but not counted."
 
 // Override describes what an override sets, such as "one key has 20 per minute".
 func Override(o cluster.OverrideInfo) string {
