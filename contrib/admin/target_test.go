@@ -37,6 +37,26 @@ func TestKeysOfTheHTTPAPI(t *testing.T) {
 	s.want(s.ask("POST", "/block", form("rule", "login", "key", "2001:db9::7", "until", "1h")), "several key functions")
 }
 
+// The key of a JWT in a header lacks its signature, but the operator pastes the whole token.
+func TestJWTInAnyHeaderIsFoundUnderKey(t *testing.T) {
+	const token = "eyJh.ann.QR"
+	s := newServer(t)
+	api, err := httpapi.New(s.node, httpapi.Options{Rule: httpapi.Rules(s.rules...), NoToken: true})
+	setup.Must(t, err)
+	for range 2 {
+		r := httptest.NewRequest("GET", "http://localhost/auth/login/header/X-Api-Key", nil)
+		r.Header.Set("X-Api-Key", token)
+		r.Header.Set("X-Forwarded-For", "192.0.2.1")
+		w := httptest.NewRecorder()
+		if api.ServeHTTP(w, r); w.Code != http.StatusNoContent {
+			t.Fatalf("GET /auth = %d %s, want 204", w.Code, w.Body)
+		}
+	}
+	s.wantCards(s.lookUp(token), "login bad: Denied.")
+	s.take("eyJh.bob.QR") // as by /take, which uses a key as it is
+	s.wantCards(s.lookUp("eyJh.bob.QR"), "login plain: 1 of 2 used")
+}
+
 // Under FirstOf, the page blocks the same keys that the middleware counts.
 func TestKeysOfFirstOf(t *testing.T) {
 	s := serverOn(t, newServer(t).node, admin.Options{})
