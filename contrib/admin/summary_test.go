@@ -248,3 +248,26 @@ func TestSummaryOfADeadOwner(t *testing.T) {
 		c.Replicas[2].Resume()
 	})
 }
+
+// A replica repeats the owner's denial for a moment. Behind a balancer, it may show the result of an action
+// that another replica has just run.
+func TestCachedDenialIsNotShown(t *testing.T) {
+	for _, path := range []string{"/give", "/reset", "/unblock"} {
+		t.Run(path, func(t *testing.T) {
+			sim.RunReplicas(t, 2, func(c *sim.Cluster) {
+				pages := pagesOf(c)
+				owner, other := pages[0], pages[1]
+				key := owner.keyOwnedBy(c.Replicas[0])
+				if path == "/unblock" {
+					setup.Must(c, owner.node.Block(c.Context(), owner.rules[0], key, time.Hour))
+				} else {
+					owner.use(owner.rules[0], key, 1000)
+				}
+				f := form("rule", "quota", "key", key)
+				other.wantCards(other.browse("/peek", f), "quota bad")
+				owner.ask("POST", path, form("rule", "quota", "key", key, "tokens", "500"))
+				other.wantCards(other.browse("/peek", f), "quota plain")
+			})
+		})
+	}
+}
