@@ -14,9 +14,9 @@ import (
 //	gRPC-Web        the header Grpc-Status if there is no message, or else the last frame of the body
 //	Connect stream  the last frame of the body
 //
-// The middleware reads no response body, so it knows the true status only from Grpc-Status. Without that
-// header, the outcome counts as unseen, and nothing is refunded. If the 200 counted as a success, a client
-// could avoid a limit on failed logins by choosing such a protocol.
+// The middleware reads no response body, so it knows the true status only from Grpc-Status. If that is in
+// neither the header nor the trailers, the status counts as unknown, and nothing is refunded. If the 200
+// counted as a success, a client could avoid a limit on failed logins by choosing such a protocol.
 //
 // See PROTOCOL-HTTP2.md and PROTOCOL-WEB.md of gRPC, and https://connectrpc.com/docs/protocol.
 

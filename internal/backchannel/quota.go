@@ -8,8 +8,8 @@ import (
 )
 
 // QuotaIndex returns the index of the quota among a rule's limits: the calendar limit named quota, or else
-// the only calendar limit. A node and the fake both use it, so that they choose the same limit. The error
-// wraps bucket.ErrNoQuota.
+// the only calendar limit. A node and the fake of package buckettest both use QuotaIndex, so that they choose
+// the same limit. The error wraps bucket.ErrNoQuota.
 func QuotaIndex(rule *bucket.Rule) (int, error) {
 	limits := rule.Limits()
 	isCalendar := func(l bucket.Limit) bool { return l.Calendar }

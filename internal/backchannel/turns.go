@@ -13,17 +13,17 @@ type Turns interface {
 	// returns a ticket, for which nothing is charged.
 	BookTurn(ctx context.Context, rule *bucket.Rule, key string, tokens int64) (Turn, error)
 	// ClaimTurn continues a wait that BookTurn has begun at any replica. The tokens are charged by the call
-	// of ClaimTurn in which the turn comes. A ticket doesn't expire: if it is claimed again after its turn,
-	// it gets another turn, ahead of all callers that arrived after its BookTurn. The error wraps
-	// bucket.ErrBadReceipt if the ticket is not for this rule and key.
+	// of ClaimTurn in which the turn comes. A ticket doesn't expire, unless it is refunded. If a ticket is
+	// claimed again after its turn, it gets another turn, ahead of all callers that arrived after its
+	// BookTurn. The error wraps bucket.ErrBadReceipt if the ticket is not for this rule and key.
 	ClaimTurn(ctx context.Context, rule *bucket.Rule, key string, ticket bucket.Receipt) (Turn, error)
 }
 
 // A Turn is the state of a wait that takes several calls. It is one of these:
 //
 //   - Allowed: the turn has come, and the Decision is that of Wait.
-//   - IsBooked: the caller has a place in line, and the Receipt is its ticket. After RetryAfter, pass that to
-//     ClaimTurn. To give the place up, pass it to Refund.
+//   - IsBooked: the caller has a place in the wait queue, and the Receipt is its ticket. After RetryAfter,
+//     pass the ticket to ClaimTurn. To give the place up, pass the ticket to Refund.
 //   - Neither: the caller has no place, and may call BookTurn after RetryAfter.
 type Turn struct {
 	bucket.Decision

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Log returns a logger for events that an attacker can cause. Of identical messages, it passes LogBurst at
-// once to log, and then ten a minute. It shortens messages and attributes with Text.
+// Log returns a logger for events that an attacker can cause. If a message repeats, the logger passes the
+// first LogBurst copies to log, and then ten a minute. It also shortens messages and attributes with Text.
 func Log(log *slog.Logger) *slog.Logger {
 	return Throttle(Intercept(log, handleShortened), time.Minute/10)
 }

@@ -16,14 +16,15 @@ const maxGroupDuration = 150 * time.Millisecond
 // A Gate keeps the backlog of a process that is short of CPU out of Go's run queue, which has no priorities.
 //
 // Suppose that a replica has admitted 300 requests, whose handlers need 10 s of its CPU. If all handlers were
-// runnable, the goroutines that answer other replicas would wait behind them for seconds, and the replica
-// would seem dead. So the requests wait at the gate, in the order of their arrival, and become runnable in
-// small groups. They finish no later than without the gate, because the gate holds them back only while other
-// goroutines keep the processors busy.
+// runnable, the goroutines that answer other replicas would wait behind them for seconds, and those replicas'
+// calls would time out. So the requests wait at the gate, in the order of their arrival, and become runnable
+// in small groups. They finish no later than without the gate, because the gate holds them back only while
+// other goroutines keep the processors busy.
 //
-// The process may also be short of CPU because of work that doesn't pass the gate. Small groups would then
-// slow the requests down for nothing. So the groups grow until a group takes as long as that other work, and
-// requests with cheap handlers pass all at once.
+// The process may also be short of CPU because of work that doesn't pass the gate. Each group then waits
+// behind that other work, so small groups would slow the requests down for nothing. The groups therefore grow
+// until one takes maxGroupDuration longer than the other work, and requests with cheap handlers pass all at
+// once.
 //
 // A Gate is safe for concurrent use.
 type Gate struct {
@@ -94,8 +95,9 @@ func (g *Gate) releaseLoop() {
 		if n == 0 {
 			return
 		}
-		// Wait until every released caller was scheduled. By then most of their handlers have
-		// finished, so this measures the group's work.
+		// Wait until every released caller has got a processor. Each caller goes on to run its handler, and
+		// the last caller gets a processor only when earlier handlers finish, block or are preempted. So the
+		// time until then estimates the group's work.
 		group.Wait()
 		took := time.Since(began)
 		otherWork := g.Monitor.Yield()

@@ -75,8 +75,8 @@ func (req *Request[R]) followUpContext() context.Context {
 }
 
 // ContextErr is like Err, but reports a passed deadline even before the context's timer has fired. A database
-// call can fail because of the deadline a moment before Err reports it, and that failure must not be taken
-// for a result.
+// call can fail because of the deadline a moment before Err reports it. If that call was a key function's
+// lookup of the user, the request could otherwise pass as anonymous; see addChecks.
 func (req *Request[R]) ContextErr() error {
 	if deadline, ok := req.Deadline(); ok && time.Until(deadline) <= 0 {
 		return context.DeadlineExceeded

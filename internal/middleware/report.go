@@ -25,9 +25,9 @@ type standing int
 const (
 	hasDenied standing = iota
 	wouldDeny
-	counted
-	bySlack // the remaining tokens are unknown
-	switchedOff
+	counted     // allowed, and the remaining tokens are known
+	bySlack     // allowed without asking the key's owner, so the remaining tokens are unknown
+	switchedOff // allowed because the rule is off, or the key is exempt
 )
 
 func standingOf(d *bucket.Decision) standing {

@@ -69,9 +69,9 @@ func CutScheme(value string) (scheme, rest string) {
 	return value[:end], trim(value[end:])
 }
 
-// canonicalCookie returns one text for all spellings of a cookie's value. gin and Express decode
-// cookies, so a client could percent-encode other bytes of its session in each request. gin also
-// reads "+" as a space.
+// canonicalCookie returns one text for all spellings of a cookie's value. gin and Express decode cookies, so
+// "ab", "%61b" and "a%62" are one session to them, and must not get a bucket each. gin also reads "+" as a
+// space.
 func canonicalCookie(value string) string {
 	if decoded, err := url.PathUnescape(value); err == nil {
 		value = decoded

@@ -10,7 +10,8 @@ import (
 	"github.com/shoal-dev/shoal/internal/opaque"
 )
 
-// This file computes the times in all styles of headers. Each rule here is the rule in force.
+// This file computes the times in all styles of headers. Each parameter rule must be the result of
+// bucket.Limiter.InForce, so that it has the limits that an override or an exception has set.
 
 // RetryAfter returns the time until a denied request can pass. The time is unknown if no time is long
 // enough, or if the request waits for a slot.
@@ -21,10 +22,11 @@ func RetryAfter(d *bucket.Decision) (wait time.Duration, known bool) {
 // UntilReset returns the time for a header such as X-RateLimit-Reset. A client without tokens sleeps
 // until then.
 //
-// Usually that is the time until the limit has all its tokens again. A token bucket keeps its tokens for the
-// sleeping client, but a window doesn't. With a debt of 1 token under "1000/month calendar", the limit has
-// all its tokens only at the end of the next month, and the client would lose that month's other 999. So
-// under a window, UntilReset returns the time until the client can go on, if that time is known.
+// Usually that is the time until the limit has all its tokens again. A token bucket collects tokens while the
+// client sleeps, but a window's unused tokens expire when the window ends. With a debt of 1 token under
+// "1000/month calendar", the next month has 999 tokens, and the limit has all 1000 only after that month. A
+// client that slept until then would lose the 999. So under a window, UntilReset returns the time until the
+// client can go on, if that time is known.
 func UntilReset(rule *bucket.Rule, d *bucket.Decision) (reset time.Duration, known bool) {
 	switch d.Limit.Algorithm {
 	case bucket.Concurrent: // only a block or a penalty has a known end
@@ -43,8 +45,9 @@ func UntilReset(rule *bucket.Rule, d *bucket.Decision) (reset time.Duration, kno
 	return max(d.ResetAfter, d.RetryAfter), true
 }
 
-// hasWait reports whether d.RetryAfter says when the client can go on. That holds for a denial, and for an
-// admission to which package middleware has added the wait of the client's next request.
+// hasWait reports whether d.RetryAfter says when the client can go on. That holds for a denial, also one in
+// shadow mode. It holds for an admission if package middleware has stored in RetryAfter how long the client's
+// next request must wait; see addNextWait there.
 func hasWait(d *bucket.Decision) bool { return !d.Allowed || d.WouldDeny || d.RetryAfter > 0 }
 
 // untilMoreTokens returns the time until a denied request can pass or, after an admission, until a
@@ -63,9 +66,13 @@ func untilMoreTokens(rule *bucket.Rule, d *bucket.Decision) (more time.Duration,
 
 // untilDebtIsPaid returns the time until an empty fixed window may have tokens again.
 //
-// A debt carries over to later windows, and ResetAfter is the end of the last such window. That window has
-// its other tokens from its start, which is the result. If the debt uses up that window too, the result is
-// a window too early, and costs the client one denial. Without a debt, the result is ResetAfter.
+// Without a debt, the result is ResetAfter. A debt carries over to later windows, and ResetAfter is the end
+// of the last such window. The result is then the start of that window, when the tokens that the debt leaves
+// become available.
+//
+// For example, take "100/minute fixed" with 20 s left in the window. With a debt of 1, ResetAfter is 80 s,
+// and the result is 20 s. A debt of 100 gives the same numbers, but uses up the whole next window. The result
+// is then a window too early, and the client is denied once.
 func untilDebtIsPaid(rule *bucket.Rule, d *bucket.Decision) time.Duration {
 	lastWindow := d.Limit.Per
 	if part := partOf(rule, d); part != nil && d.Limit.Calendar { // months and days vary in length
@@ -78,7 +85,8 @@ func untilDebtIsPaid(rule *bucket.Rule, d *bucket.Decision) time.Duration {
 	return d.ResetAfter - lastWindow
 }
 
-// reserve returns the tokens of d.Limit that a request under rule must leave to others.
+// reserve returns the tokens of d.Limit that a request of low priority must leave to requests of normal
+// priority. It returns 0 unless rule has low priority.
 func reserve(rule *bucket.Rule, d *bucket.Decision) int64 {
 	if !rule.IsLowPriority() {
 		return 0
