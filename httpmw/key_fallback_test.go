@@ -50,7 +50,7 @@ func TestDeployChangesTheKeyFunction(t *testing.T) {
 				}
 				ctx, node, quota := t.Context(), newNode(t), bucket.MustRule("quota", "100/month calendar")
 				twice, _ := bucket.ParseChange("200/month calendar")
-				exception.Attach(quota, []exception.Exception{{Key: "excepted", Change: twice}})
+				exception.AttachTables(quota, exception.NewTable([]exception.Exception{{Key: "excepted", Change: twice}}), nil)
 				until := time.Now().Add(bucket.Day)
 				must(node.Override(ctx, cluster.Override{Rule: "quota", Key: "overridden", Block: true, Until: until, By: "ann"}))
 				must(node.Override(ctx, cluster.Override{Rule: "quota", Key: "raised", Change: "500/month calendar", Until: until, By: "ann"}))

@@ -260,7 +260,7 @@ func TestWhatIsKnownAboutACustomer(t *testing.T) {
 		total := bucket.MustRule("total", "9/hour")
 		httpmw.New(s.node, httpmw.Const("all")).With(total)
 		s.use(total, "all", 1)
-		exception.Attach(s.rules[3], []exception.Exception{{Key: "partner", Change: bucket.Change{Limits: s.rules[3].Limits()}}})
+		exception.AttachTables(s.rules[3], exception.NewTable([]exception.Exception{{Key: "partner", Change: bucket.Change{Limits: s.rules[3].Limits()}}}), nil)
 		s.want(s.lookUp("amce"), "Nothing is known")
 		s.wantNot(s.lookUp("partner"), "Nothing is known")
 		s.wantCards(s.lookUp("partner"), "total plain", "search plain")

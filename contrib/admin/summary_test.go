@@ -154,7 +154,7 @@ func TestSummary(t *testing.T) {
 		"an exempt key": {
 			story: func(s *server) {
 				s.addQuotas(60, "api", 1000, 0)
-				exception.Attach(s.addQuota("pdf", 1000, 0), []exception.Exception{{Key: "acme", Change: bucket.Change{Mode: bucket.Off, HasMode: true}}})
+				exception.AttachTables(s.addQuota("pdf", 1000, 0), exception.NewTable([]exception.Exception{{Key: "acme", Change: bucket.Change{Mode: bucket.Off, HasMode: true}}}), nil)
 			},
 			tone: "plain", text: "In mode off, which denies nobody: pdf. Nothing is used up.", first: "pdf plain: No usage. The rule is in mode off.",
 		},

@@ -157,7 +157,7 @@ func TestOverrideThatDoesNotFit(t *testing.T) {
 
 func TestLookUpShowsExceptions(t *testing.T) {
 	withPlans(t, func(s *server) {
-		exception.Attach(s.rules[0], []exception.Exception{{Key: "10.0.0.0/8", Change: bucket.Change{Mode: bucket.Off, HasMode: true}}})
+		exception.AttachTables(s.rules[0], exception.NewTable([]exception.Exception{{Key: "10.0.0.0/8", Change: bucket.Change{Mode: bucket.Off, HasMode: true}}}), nil)
 		s.want(s.browse("/peek", form("key", "10.1.2.3")), "<b>Exception</b>: mode off")
 		s.wantNot(s.browse("/peek", form("key", "11.1.2.3")), "<b>Exception</b>")
 		s.want(s.ask("GET", "/", nil), "1 exception in the rules file")

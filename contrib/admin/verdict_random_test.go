@@ -101,7 +101,7 @@ func (w *tenantWorld) drawRule(name string) *bucket.Rule {
 	if _, hasSlots := rule.Concurrent(); !hasSlots && w.Random.IntN(3) == 0 {
 		rule = rule.LowPriority(50)
 	}
-	exception.Attach(rule, []exception.Exception{{Key: "excepted", Change: w.drawLimits(w.shapes)}})
+	exception.AttachTables(rule, exception.NewTable([]exception.Exception{{Key: "excepted", Change: w.drawLimits(w.shapes)}}), nil)
 	ownlimit.MarkAsFromFile(rule)
 	return rule
 }

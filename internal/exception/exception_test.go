@@ -29,7 +29,7 @@ func TestTwoTablesActAsOne(t *testing.T) {
 		}
 		shared, own := draw("shared"), draw("own")
 		one, two := bucket.MustRule("api@gold", "5/hour"), bucket.MustRule("api@gold", "5/hour")
-		exception.Attach(one, slices.Concat(shared, own))
+		exception.AttachTables(one, exception.NewTable(slices.Concat(shared, own)), nil)
 		exception.AttachTables(two, exception.NewTable(shared), exception.NewTable(own))
 		for _, key := range rapid.SliceOfN(keys, 10, 10).Draw(t, "clients") {
 			found := exception.Find(two, key)
