@@ -27,8 +27,7 @@ type accountKey struct{}
 func sender(r *http.Request) account { return r.Context().Value(accountKey{}).(account) }
 
 // authenticate passes the requests with a valid API key to next.
-func (s *service) authenticate(next http.Handler) http.Handler {
-	keys := &keyCache{store: s.store}
+func (s *service) authenticate(next http.Handler, keys *keyCache) http.Handler {
 	check := func(w http.ResponseWriter, r *http.Request) {
 		c, err := keys.customer(r.Context(), hashOfKey(r))
 		if errors.Is(err, errNoCustomer) {
@@ -48,8 +47,9 @@ func (s *service) authenticate(next http.Handler) http.Handler {
 	}
 
 	// Each invented key costs a query, so an address may send only so many. Customers can share an address,
-	// and only their plans should limit them. So a key that this replica knows skips the limit, and a valid
-	// key's first request gets its token back. TrustHops(1) is right behind one load balancer.
+	// and only their plans should limit them. So a key that this replica knows skips the limit. A key that was
+	// issued after the replica's start counts until one of its requests has passed, and that request gets its
+	// token back. TrustHops(1) is right behind one load balancer.
 	hasKnownKey := func(r *http.Request) bool { return keys.knows(hashOfKey(r)) }
 	invented := httpmw.New(s.limiter, httpmw.TrustHops(1)).
 		Rule("invented keys", "1000/minute", httpmw.SkipIf(hasKnownKey), httpmw.OnlyStatus(http.StatusUnauthorized))
@@ -61,7 +61,7 @@ type keyHash [sha256.Size]byte
 
 func hashOfKey(r *http.Request) keyHash { return sha256.Sum256([]byte(r.Header.Get("X-API-Key"))) }
 
-// A keyCache remembers the valid keys that this replica has seen, so that a customer who floods the service
+// A keyCache remembers the valid keys and their customers, so that a customer who floods the service
 // doesn't flood the database. Invented keys take no memory. A keyCache is safe for concurrent use.
 type keyCache struct {
 	store store
@@ -73,7 +73,17 @@ type cachedKey struct {
 	expires  time.Time
 }
 
-// knows reports whether the key was valid at its last lookup, however long ago that was.
+// newKeyCache returns a cache that already knows the given keys. With an empty cache, invented keys could
+// use up an address's limit after each deploy, and lock out the customers at that address.
+func newKeyCache(store store, validKeys []keyHash) *keyCache {
+	k := &keyCache{store: store}
+	for _, hash := range validKeys {
+		k.valid.Store(hash, cachedKey{}) // expired, so the key's first request looks it up
+	}
+	return k
+}
+
+// knows reports whether the key was valid when it was last checked, however long ago that was.
 func (k *keyCache) knows(hash keyHash) bool {
 	_, ok := k.valid.Load(hash)
 	return ok

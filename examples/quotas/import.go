@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -61,7 +62,8 @@ func (s *service) importCounts(ctx context.Context, node *cluster.Node, counts [
 			continue
 		}
 		err = fmt.Errorf("line %d, customer %q: %w", count.line, count.customer, err)
-		if !errors.Is(err, errNoCustomer) && !errors.Is(err, cluster.ErrWrongPeriod) {
+		isFaultOfLine := errors.Is(err, errNoCustomer) || errors.Is(err, errUnknownPlan) || errors.Is(err, cluster.ErrWrongPeriod)
+		if !isFaultOfLine {
 			return fmt.Errorf("the import has stopped; run it again: %w", err)
 		}
 		refused = append(refused, err)
@@ -117,6 +119,9 @@ func readCounts(file io.Reader) ([]oldCount, error) {
 }
 
 func parseCount(line int, fields []string) (oldCount, error) {
+	if !utf8.ValidString(fields[0]) {
+		return oldCount{}, fmt.Errorf("the customer is %q; save the file as UTF-8", fields[0])
+	}
 	id := strings.TrimSpace(fields[0])
 	if id == "" {
 		return oldCount{}, errors.New("the customer is missing")

@@ -29,6 +29,7 @@ func TestReadCounts(t *testing.T) {
 func TestReadCountsNamesTheError(t *testing.T) {
 	const first = "globex,0,2027-01-17T09:30:00Z\n"
 	for file, want := range map[string]string{
+		"caf\xe9,1,2027-01-17T09:30:00Z": "save the file as UTF-8",
 		"\n":                             "empty",
 		"customer,used,as_of\n" + first:  `line 1: the count is "used"`,
 		"acme;700;2027-01-17T09:30:00Z":  `line 1: wrong number of fields, after reading ["acme;700;`,
@@ -48,12 +49,14 @@ func TestReadCountsNamesTheError(t *testing.T) {
 func TestImportGoesOnAfterARefusedLine(t *testing.T) {
 	simulate(t, func(s *testService) {
 		now := time.Now()
+		s.db.put(customer{"initech", "misspelled"})
 		err := s.importCounts(s.t.Context(), s.node, []oldCount{
 			{1, "nobody", 5, now},
 			{2, "globex", 5, now.AddDate(0, -2, 0)},
-			{3, "acme", 700, now},
+			{3, "initech", 5, now},
+			{4, "acme", 700, now},
 		})
-		for _, want := range []string{`line 1, customer "nobody": there is no`, `line 2, customer "globex": cluster: the usage belongs`} {
+		for _, want := range []string{`line 1, customer "nobody": there is no`, `line 2, customer "globex": cluster: the usage belongs`, "unknown plan"} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				s.t.Errorf("importCounts() = %v, want an error with %q", err, want)
 			}

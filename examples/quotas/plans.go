@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/shoal-dev/shoal/bucket"
@@ -21,11 +22,13 @@ func allPlans() map[string]plan {
 	}
 }
 
-// planOf returns a customer's plan, or an error if the database names a plan that this build lacks.
+var errUnknownPlan = errors.New("unknown plan")
+
+// planOf returns a customer's plan, or errUnknownPlan if the database names a plan that this build lacks.
 func (s *service) planOf(c customer) (plan, error) {
 	p, ok := s.plans[c.plan]
 	if !ok {
-		return p, fmt.Errorf("customer %q has the unknown plan %q; add it to plans.go", c.id, c.plan)
+		return p, fmt.Errorf("customer %q has the %w %q; add it to plans.go", c.id, errUnknownPlan, c.plan)
 	}
 	return p, nil
 }

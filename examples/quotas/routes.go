@@ -10,8 +10,9 @@ import (
 	"github.com/shoal-dev/shoal/httpmw"
 )
 
-// apiRoutes returns the API, with its authentication and its limits.
-func (s *service) apiRoutes() http.Handler {
+// apiRoutes returns the API, with its authentication and its limits. validKeys are the API keys that exist at
+// the start.
+func (s *service) apiRoutes(validKeys []keyHash) http.Handler {
 	byID := func(r *http.Request) (string, error) { return sender(r).id, nil }
 	rateOf := func(r *http.Request) *bucket.Rule { return sender(r).rate }
 	quotaOf := func(r *http.Request) *bucket.Rule { return sender(r).quota }
@@ -25,10 +26,11 @@ func (s *service) apiRoutes() http.Handler {
 	api.Handle("GET /report", paid(25, report))
 	api.Handle("GET /fail", paid(1, fail))
 	api.Handle("GET /usage", rated.Wrap(http.HandlerFunc(s.showUsage))) // works even if the quota is used up
-	return s.authenticate(api)
+	return s.authenticate(api, newKeyCache(s.store, validKeys))
 }
 
-// freeErrors returns what a response costs the quota.
+// freeErrors returns what a response costs the quota. The middleware doesn't ask it after a 504, a hang-up or a
+// panic: the work may have been done, so the route's cost stays charged.
 func freeErrors(status int, _ http.Header) int64 {
 	if status >= 500 {
 		return 0

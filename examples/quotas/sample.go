@@ -51,10 +51,19 @@ func (m *memoryStore) put(c customer) {
 	m.customers[c.id] = c
 }
 
-func (*memoryStore) check(context.Context) error { return nil }
+func sampleKey(c customer) keyHash { return sha256.Sum256([]byte(c.id + "-key")) }
+
+func (m *memoryStore) validKeys(context.Context) (keys []keyHash, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range m.customers {
+		keys = append(keys, sampleKey(c))
+	}
+	return keys, nil
+}
 
 func (m *memoryStore) customerByKey(_ context.Context, hash keyHash) (customer, error) {
-	return m.find(func(c customer) bool { return sha256.Sum256([]byte(c.id+"-key")) == hash })
+	return m.find(func(c customer) bool { return sampleKey(c) == hash })
 }
 
 func (m *memoryStore) customerByID(_ context.Context, id string) (customer, error) {

@@ -7,15 +7,19 @@
 CREATE TABLE customers (
 	id          text PRIMARY KEY CHECK (id <> ''), -- Shoal counts by this ID, so a new ID starts at zero
 	plan        text NOT NULL,                     -- a name from plans.go
-	canceled_at timestamptz                        -- once this is set, all the customer's keys are refused
+	canceled_at timestamptz                        -- from this time on, all the customer's keys are refused
 );
 
 -- All keys of a customer share the customer's rate and quota.
 CREATE TABLE api_keys (
-	hash       bytea PRIMARY KEY, -- SHA-256 of the key
+	hash       bytea PRIMARY KEY CHECK (length(hash) = 32), -- SHA-256 of the key
 	customer   text  NOT NULL REFERENCES customers,
-	revoked_at timestamptz        -- once this is set, the key is refused
+	revoked_at timestamptz                                  -- from this time on, the key is refused
 );
+
+CREATE VIEW valid_keys AS
+	SELECT hash, id, plan FROM api_keys JOIN customers ON customer = id
+	WHERE now() < least(revoked_at, canceled_at, 'infinity');
 
 -- The export fills this table for dashboards and support, and as a backup of the counts. A customer who has
 -- used nothing in a period has no row.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,8 @@ type service struct {
 
 // serve runs a replica until ctx ends.
 func serve(ctx context.Context, o options, config cluster.Config, store store) (err error) {
-	if awaitStore(ctx, store) != nil {
+	validKeys, err := awaitStore(ctx, store)
+	if err != nil {
 		return nil // interrupted
 	}
 	node, err := cluster.Start(ctx, config)
@@ -40,7 +42,7 @@ func serve(ctx context.Context, o options, config cluster.Config, store store) (
 	}
 
 	clients := http.NewServeMux()
-	clients.Handle("/", s.apiRoutes())
+	clients.Handle("/", s.apiRoutes(validKeys))
 	// The probe doesn't check the database. An outage hits all replicas at once, so such a check would make
 	// the load balancer drop them all.
 	clients.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -74,21 +76,22 @@ func serve(ctx context.Context, o options, config cluster.Config, store store) (
 	return err
 }
 
-// awaitStore waits until the database works. Its only error is that of ctx.
+// awaitStore waits until the database works, and returns the valid API keys. Its only error is that of ctx.
 //
 // A new replica can't tell a wrong DATABASE_URL from a database that is away, and could check no API key in
 // either case. So it neither joins the cluster nor opens its ports. A rolling deploy with a wrong URL then
 // stalls while the old replicas go on serving, and after an outage the replica starts by itself.
-func awaitStore(ctx context.Context, store store) error {
+func awaitStore(ctx context.Context, store store) ([]keyHash, error) {
 	for ctx.Err() == nil {
-		err := store.check(ctx)
+		keys, readErr := store.validKeys(ctx)
+		err := cmp.Or(readErr, store.saveReadings(ctx, nil)) // a read alone would miss a read-only server
 		if err == nil {
-			return nil
+			return keys, nil
 		}
 		slog.Error("waiting for the database; check DATABASE_URL, and load schema.sql", "error", err)
 		sleep(ctx, 2*time.Second)
 	}
-	return ctx.Err()
+	return nil, ctx.Err()
 }
 
 // sleep returns after d, or when ctx ends.

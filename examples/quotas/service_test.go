@@ -38,8 +38,19 @@ func simulate(t *testing.T, test func(s *testService)) {
 		defer node.Close()
 		db := &testStore{memoryStore: newSampleStore()}
 		s := &service{node, db, allPlans()}
-		test(&testService{s, t, node, db, s.apiRoutes()})
+		replica := &testService{service: s, t: t, node: node, db: db}
+		replica.restart()
+		test(replica)
 	})
+}
+
+// restart makes the service forget the keys that it has cached, as a deploy does. The counts stay.
+func (s *testService) restart() {
+	validKeys, err := awaitStore(s.t.Context(), s.db.memoryStore)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.api = s.apiRoutes(validKeys)
 }
 
 func firstOf(month time.Month) time.Time { return time.Date(2000, month, 1, 0, 0, 0, 0, time.UTC) }
@@ -219,7 +230,18 @@ func TestPlansShareAnAddressWithInventedKeys(t *testing.T) {
 	})
 }
 
-// After a deploy, a replica knows no key. A gateway may then send the keys of many customers at once.
+func TestInventedKeysLockNobodyOutAfterADeploy(t *testing.T) {
+	simulate(t, func(s *testService) {
+		for range 1000 {
+			s.wantStatus("/search", "invented", http.StatusUnauthorized)
+		}
+		s.restart()
+		s.wantStatus("/search", "invented", http.StatusTooManyRequests)
+		s.wantStatus("/search", "acme-key", http.StatusOK)
+	})
+}
+
+// A gateway may send the new keys of many customers at once.
 func TestManyCustomersShareAnAddress(t *testing.T) {
 	simulate(t, func(s *testService) {
 		for i := range 1100 {
@@ -252,7 +274,7 @@ func TestOutageOfTheDatabase(t *testing.T) {
 
 		end := time.Now().Add(10 * time.Second)
 		time.AfterFunc(time.Until(end), func() { s.db.isDown.Store(false) })
-		if err := awaitStore(s.t.Context(), s.db); err != nil || time.Now().Before(end) {
+		if _, err := awaitStore(s.t.Context(), s.db); err != nil || time.Now().Before(end) {
 			s.t.Errorf("awaitStore() = %v at %v, want nil after %v", err, time.Now(), end)
 		}
 		s.wantStatus("/search", "acme-key", http.StatusOK)

@@ -14,9 +14,9 @@ var errNoCustomer = errors.New("there is no such customer")
 
 // A store is the service's own database. It is safe for concurrent use.
 type store interface {
-	// check returns an error unless the store can look up keys and save readings.
-	check(ctx context.Context) error
-	// customerByKey returns errNoCustomer if the key is unknown or revoked, or its customer has canceled.
+	// validKeys returns all keys that aren't revoked, and whose customer hasn't canceled.
+	validKeys(ctx context.Context) ([]keyHash, error)
+	// customerByKey returns errNoCustomer unless the key is valid.
 	customerByKey(ctx context.Context, hash keyHash) (customer, error)
 	// customerByID returns errNoCustomer if the ID is unknown.
 	customerByID(ctx context.Context, id string) (customer, error)
@@ -29,23 +29,32 @@ type store interface {
 // Without these timeouts, a frozen database would hang the requests and the export.
 const (
 	lookupTimeout = 2 * time.Second  // of a query for one customer
-	pageTimeout   = 30 * time.Second // of a query for a page of the export
+	pageTimeout   = 30 * time.Second // of a query for many customers
 )
 
 // sqlStore has the tables of schema.sql.
 type sqlStore struct{ db *sql.DB }
 
-// check runs real statements, because a ping would miss an absent table or a read-only server.
-func (s sqlStore) check(ctx context.Context) error {
-	if _, err := s.customerByKey(ctx, keyHash{}); !errors.Is(err, errNoCustomer) {
-		return err
+func (s sqlStore) validKeys(ctx context.Context) (keys []keyHash, err error) {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	rows, err := s.db.QueryContext(ctx, "SELECT hash FROM valid_keys")
+	if err != nil {
+		return nil, err
 	}
-	return s.saveReadings(ctx, nil)
+	defer rows.Close()
+	for rows.Next() {
+		var hash []byte
+		if err := rows.Scan(&hash); err != nil {
+			return nil, err
+		}
+		keys = append(keys, keyHash(hash))
+	}
+	return keys, rows.Err()
 }
 
 func (s sqlStore) customerByKey(ctx context.Context, hash keyHash) (customer, error) {
-	return s.lookUp(ctx, `SELECT id, plan FROM customers JOIN api_keys ON customer = id
-		WHERE hash = $1 AND revoked_at IS NULL AND canceled_at IS NULL`, hash[:])
+	return s.lookUp(ctx, "SELECT id, plan FROM valid_keys WHERE hash = $1", hash[:])
 }
 
 func (s sqlStore) customerByID(ctx context.Context, id string) (customer, error) {

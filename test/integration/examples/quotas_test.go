@@ -122,6 +122,7 @@ func TestQuotasKeysOfACustomer(t *testing.T) {
 	s := newShop(t)
 	s.addCustomer("acme", "gold", 0)
 	s.execute("INSERT INTO api_keys VALUES (sha256('second key'), 'acme')")
+	s.execute("UPDATE customers SET canceled_at = now() + '20 days'") // the keys work until then
 	s.replicas = []*replica{s.join()}
 	s.awaitReady()
 	s.awaitStatus("key of acme", http.StatusOK)
