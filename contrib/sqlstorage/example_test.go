@@ -22,7 +22,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, "api-"+os.Getenv("ENVIRONMENT"))
+	config.Snapshots, err = sqlstorage.Open(ctx, db, sqlstorage.PostgreSQL, "api-production")
 	if err != nil {
 		log.Fatal(err)
 	}
