@@ -74,9 +74,10 @@ func shapeOf(c bucket.Change) string {
 	return c.String()
 }
 
-// isForOtherPlans reports whether a change only resizes named limits that a plan doesn't have, such
-// as a quota under a plan without one. Such an exception deserves no warning under this plan. A count of 0
-// does deserve one, because it is meant to lock a key out under every plan.
+// isForOtherPlans reports whether a change only resizes named limits that a plan doesn't have. For example,
+// "quota = 5000/month calendar" isn't meant for a plan without a quota, and deserves no warning under that
+// plan. A change with a count of 0 does deserve the warning, because it is meant to lock a key out under
+// every plan, and fails to do so under this one.
 func isForOtherPlans(plan *bucket.Rule, c bucket.Change) bool {
 	concernsPlan := func(l bucket.Limit) bool {
 		isOwn := slices.ContainsFunc(plan.Limits(), func(own bucket.Limit) bool { return own.Name == l.Name })
@@ -116,8 +117,9 @@ func typoInKey(key string) string {
 	return ""
 }
 
-// warnOfMisfit warns if the exceptions don't fit the limits of a plan. It leaves out the keys for
-// which the plan has an exception of its own, because that is the remedy.
+// warnOfMisfit warns if the group's exceptions can't be applied to the limits of a plan. own holds the
+// exceptions that the file lists under that plan. Their keys are left out of the warning, because the user
+// has already given those keys an exception for this plan.
 func (g *group) warnOfMisfit(w io.Writer, plan *bucket.Rule, own []exception.Exception) {
 	_, err := plan.Apply(g.exceptions[0].Change)
 	if err == nil {

@@ -42,7 +42,8 @@ func isUnverified(c *tls.Config) bool {
 	return c != nil && c.InsecureSkipVerify && c.VerifyPeerCertificate == nil
 }
 
-// databaseConnector opens connections, and explains a refusal under noWeakAuth.
+// databaseConnector opens connections to PostgreSQL. If a connection fails because noWeakAuth forbids sending
+// the password, the connector returns errWeakAuth, which names the remedies, and sets hasRefused.
 type databaseConnector struct {
 	config     pgx.ConnConfig
 	hasRefused atomic.Bool

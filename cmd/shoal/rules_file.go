@@ -18,8 +18,9 @@ import (
 var errUnsavedQuota = errors.New("a calendar limit starts at zero after each restart of a sidecar without SHOAL_BIND; " +
 	"set SHOAL_SNAPSHOTS to a directory or a PostgreSQL URL to keep the counts, or to off to accept that")
 
-// openRules opens the rules file. If a restart would reset all quotas, and the user hasn't accepted that,
-// a file with a quota is invalid, both now and at each reload.
+// openRules opens the rules file. A sidecar with neither a cluster nor snapshots loses all counts when it
+// restarts. For such a sidecar, a file with a quota is invalid, both now and at each reload, unless the user
+// accepts the loss with SHOAL_SNAPSHOTS=off.
 func openRules(path string, config cluster.Config, log *slog.Logger) (*rules.File, error) {
 	options := rules.Options{Log: log}
 	if config.Bind == "" && snapshotsLocation() == "" {

@@ -13,9 +13,9 @@ import (
 )
 
 // The bounds on one request are so high that Envoy's clients can't reach them. A client that could exceed a
-// bound would evade its limit, because by default Envoy lets a request pass after an error. Envoy's configuration
-// determines the number of descriptors, and maxRequestSize is over eight times Envoy's 60 KiB limit
-// on headers.
+// bound would evade its limit, because by default Envoy lets a request pass after an error. A client can't
+// add descriptors, because Envoy's configuration determines their number. It can only lengthen the headers
+// that Envoy copies into them, and maxRequestSize is over eight times Envoy's 60 KiB limit on headers.
 const (
 	maxDescriptors = 1024
 	maxEntries     = 4096 // total across all descriptors of a request

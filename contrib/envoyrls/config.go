@@ -73,8 +73,8 @@ import (
 //   - A descriptor's own limit has a bucket for each descriptor and unit, and shares none with the
 //     configured rule. With an unknown unit, the configured rule applies.
 //   - A request without a domain or descriptors gets InvalidArgument, not Unknown.
-//   - The key a_b doesn't match the key a with the value b, or a client could choose its rule by the
-//     value of a header.
+//   - An entry with the key a and the value b doesn't match a configured key a_b. If it did, a client
+//     could choose its rule by the value of a header.
 type Config struct {
 	domains  map[string]*tree
 	rules    []*bucket.Rule

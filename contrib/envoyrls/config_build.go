@@ -45,7 +45,9 @@ func (b *builder) config() (*Config, error) {
 
 // modeOf returns the mode that the options give to a rule.
 func modeOf(options []bucket.RuleOption) bucket.Mode {
-	largest := alignedWindow(math.MaxUint32, units[0].per) // large, so that an option for slack is valid for it
+	// Options are opaque, so apply them to a dummy rule. Its limit is large, because bucket.WithSlack is
+	// invalid for a limit that is too small for the slack.
+	largest := alignedWindow(math.MaxUint32, units[0].per)
 	rule, err := bucket.NewRule("mode", []bucket.Limit{largest}, options...)
 	if err != nil { // addRule reports invalid options, for each limit of the files
 		return bucket.Enforce

@@ -12,8 +12,9 @@ import (
 // maxHits bounds the cost of a descriptor. It exceeds every limit that envoyproxy/ratelimit allows.
 const maxHits = 1 << 40
 
-// A costMark is the value of the entry shoal_cost. The protocol doesn't say whether Envoy is asking
-// before a request or reporting after it, so the mark does.
+// A costMark is the value of the descriptor entry shoal_cost, which an operator can add in Envoy's
+// configuration. It says whether Envoy asks before it serves a request, or reports the cost afterwards. The
+// protocol itself doesn't tell the two apart.
 type costMark string
 
 const (
@@ -59,8 +60,8 @@ func hits(request *rls.RateLimitRequest, d *common.RateLimitDescriptor, mark cos
 		return int64(min(own.Value, maxHits))
 	}
 	if mark == afterwards {
-		// Envoy also reports the requests that it has refused, without a hits_addend. At the
-		// default cost of 1, a client that keeps trying would build up a debt.
+		// Envoy sends a report even for a request that it has refused, and that report has no hits_addend. If
+		// it cost the default of 1, a denied client that keeps trying would build up a debt.
 		return int64(request.HitsAddend)
 	}
 	return max(1, int64(request.HitsAddend))

@@ -26,9 +26,9 @@ type descriptorState struct {
 
 func (desc *descriptorState) isDecided() bool { return desc.Rule != nil && desc.err == nil }
 
-// isLimitShown reports whether the response includes the descriptor's limit. The limit is omitted
-// after a decision by slack, because the remaining tokens are unknown and Envoy's headers would
-// show them as 0.
+// isLimitShown reports whether the response includes the descriptor's limit. The limit is omitted if this
+// replica has admitted the request without asking the key's owner (see bucket.WithSlack). The remaining
+// tokens are then unknown, and Envoy's headers would show them as 0.
 func (desc *descriptorState) isLimitShown() bool {
 	return desc.isDecided() && !desc.isLimitHidden && !desc.decision.BySlack
 }

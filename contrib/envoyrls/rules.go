@@ -155,7 +155,9 @@ func (x *ruleIndex) add(rule *bucket.Rule) error {
 		switch {
 		case !hasValue:
 			t = t.ensureAnyValueChild(key)
-		case problem != nil: // normalized, the invalid path /a?b=1 would become /a, and match too much
+		case problem != nil:
+			// Don't normalize the value of a faulty rule. The path /a?b=1 would become /a, and the rule
+			// would then limit all requests for /a.
 			t = t.ensureChild(key, value)
 		default:
 			t = t.ensureChild(key, canonicalValue(key, value))

@@ -35,8 +35,9 @@ func checkLimits(rule *bucket.Rule) error {
 	return nil
 }
 
-// checkPlan returns an error for a plan such as a/b@gold if the rule a/b is missing. That rule is
-// required, because a client could otherwise avoid the limit by naming no plan.
+// checkPlan returns an error for a plan such as a/b@gold if the rule a/b is missing. A descriptor selects a
+// plan only after it has matched the plan's rule. If a plan worked without its rule, a client could avoid the
+// limit by naming no plan.
 func checkPlan(set *rules.Set, plan *bucket.Rule) error {
 	if _, ok := set.Rule(plan.Name()); !ok {
 		return neverMatches("it is the plan %q of a missing rule; add the rule %q, or write an @ in a value as %%40", plan.Plan(), plan.Name())

@@ -13,8 +13,8 @@ type decision struct {
 	Allowed    bool
 	Reason     bucket.Reason
 	Limit      string
-	Remaining  *int64   // nil if unknown: the charge was skipped after another's denial, or slack decided
-	RetryAfter *float64 // null if waiting would not help
+	Remaining  *int64   // nil if unknown (see bucket.Decision's BySlack and Skipped), and in a 202
+	RetryAfter *float64 // nil if waiting would not help
 	ResetAfter *float64 // nil whenever Remaining is nil, and under a concurrency limit
 	Delay      float64
 	Degraded   bool

@@ -10,9 +10,9 @@ import (
 var errShuttingDown = errors.New("the server is shutting down; ask again")
 
 // servers tells waiting calls and streams that their http.Server shuts down. Server.Shutdown waits for
-// running requests, and doesn't cancel them. Without this signal, a call that waits for 25 s would delay the
-// shutdown until its timeout, and then lose its connection without an answer. The zero value is ready for
-// use, and safe for concurrent use.
+// running requests, and doesn't cancel them. Without this signal, a call that waits for 25 s would hold
+// Shutdown up until Shutdown's context ends, and then lose its connection without an answer. The zero value
+// is ready for use, and safe for concurrent use.
 type servers struct {
 	mu       sync.Mutex
 	contexts map[*http.Server]context.Context

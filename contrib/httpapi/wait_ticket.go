@@ -11,9 +11,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/middleware"
 )
 
-// waitWithTicket answers one call of a wait that may take several calls. If the turn is far away, the first call
-// gets a place in the key's queue, and 202 with a ticket for that place. The later calls send the ticket in the
-// field "receipt", until one gets the turn.
+// waitWithTicket answers one call of a wait that may take several calls. If the turn is far away, the first
+// call gets a place in the key's wait queue, and 202 with a ticket for that place. The later calls send the
+// ticket in the field "receipt", until one gets the turn.
 func (a *api) waitWithTicket(c call) (reply, error) {
 	charge, err := a.parseCharge(c.ctx, c.fields, "book_within", "receipt")
 	if err != nil {
@@ -64,7 +64,7 @@ func (a *api) claimTurn(c call, charge middleware.RemoteCharge, within time.Dura
 	return a.replyForTicket(c, charge, backchannel.Turn{Decision: d, IsBooked: turn.IsBooked}, false)
 }
 
-// replyForTicket is like replyForTurn, but answers 202 with a ticket if the caller has a place in the queue.
+// replyForTicket is like replyForTurn, but answers 202 with a ticket if the caller has a place in the wait queue.
 func (a *api) replyForTicket(c call, charge middleware.RemoteCharge, turn backchannel.Turn, isCrowded bool) (reply, error) {
 	if err := c.ctx.Err(); err != nil { // the caller has hung up, so give its tokens or its place back
 		_ = a.node.Refund(c.ctx, turn.Receipt)

@@ -9,9 +9,10 @@ import (
 // defaultMaxWaiters is the default of Options.MaxWaiters.
 const defaultMaxWaiters = 2048
 
-// freePlacesPerWaiter is how many places must be free for each caller that already waits for a key,
-// before another may join them. So one key gets at most a fifth of the places: of 2,048, it stops at
-// 410, when 1,638 are free. Busy keys thus leave room for quiet ones.
+// freePlacesPerWaiter divides the places of Options.MaxWaiters among keys. Each waiting call takes one place.
+// A further caller may wait for a key only if more than this many places are free for each caller that
+// already waits for that key. So one key gets about a fifth of the places: of 2,048, it stops at 410, when
+// 1,638 are free. Busy keys thus leave room for quiet ones.
 const freePlacesPerWaiter = 4
 
 // waiters bounds the calls that wait, each of which may keep a connection. It is safe for concurrent use.

@@ -38,7 +38,8 @@ type Options struct {
 	condition
 }
 
-// condition keeps the embedded field of Options unexported.
+// condition is an extra check of each rule, which only the sidecar sets; see package rulecheck. Options
+// embeds the type through this alias, so that the name of the embedded field is unexported.
 type condition = rulecheck.Condition
 
 // File holds the rules from the last valid version of a file. A File is safe for concurrent use.

@@ -66,8 +66,8 @@ func (w *watcher) update(found content) {
 	}
 }
 
-// maxLoggedNames is how many names of rules a record lists. Formatting all names of a large file would take
-// more memory than loading the file.
+// maxLoggedNames is how many names of changed rules, and of removed rules, the log lists after a reload.
+// Formatting all names of a large file would take more memory than loading the file.
 const maxLoggedNames = 100
 
 func abridge(names []string) []string {

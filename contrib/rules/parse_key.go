@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/yamltext"
 )
 
-// These patterns make up addressLike, which matches both valid and mistyped addresses, such as 10.0.0.* or
-// 10.0.0.1-9. Keys that only begin with an address,
-// such as 10.0.0.1/admin or 10.0.0.1|42, match none of them.
+// These patterns make up addressLike, which matches both valid addresses and mistyped ones, such as 10.0.0.*
+// or 10.0.0.1-9. It doesn't match keys that only begin with an address, such as 10.0.0.1/admin or
+// 10.0.0.1|42.
 const (
 	octet      = `(\d{1,3}|x{1,3})`
 	ipv4       = `\d{1,3}(\.` + octet + `){3}`

@@ -18,7 +18,8 @@ func (p *parser) notAMapping(n *yaml.Node, rule, problem string) {
 
 // withTypo puts the likely cause before a problem, if one of the lines has a typo.
 func (p *parser) withTypo(problem string, lines ...int) string {
-	if p.errCount >= maxErrors { // the problem won't be shown, and each search reads the file
+	// Errors beyond maxErrors aren't shown, so don't scan the whole file again for each of them.
+	if p.errCount >= maxErrors {
 		return problem
 	}
 	for number, line := range yamltext.Lines(p.data) {

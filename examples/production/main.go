@@ -67,7 +67,7 @@ func run(listen, ops string) (err error) {
 	failed := make(chan error, 2)
 	for _, server := range []*http.Server{public, private} {
 		go func() { failed <- server.ListenAndServe() }()
-		defer server.Close() // cuts off streams that outlast Shutdown, so that they release their concurrency slots
+		defer server.Close() // cancels requests that outlast Shutdown, so that they free any concurrency slots
 	}
 	select {
 	case <-ctx.Done():
@@ -107,7 +107,8 @@ func operatorRoutes(node *cluster.Node) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 
-	// Without a password the replica doesn't start, or a deploy could take the kill switch away unnoticed.
+	// Refuse to start without a password. Otherwise a deploy that has lost the variable would go unnoticed
+	// until you need the admin page's kill switch, which turns the limits off.
 	password := credential.New(os.Getenv("ADMIN_PASSWORD"))
 	if err := password.Check(); err != nil {
 		return nil, fmt.Errorf("ADMIN_PASSWORD: %w", err)

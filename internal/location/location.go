@@ -1,6 +1,6 @@
-// Package location tells whether the location of the snapshots is a directory. A connection string
-// that is mistaken for one would replace the database with a directory whose name shows the
-// password.
+// Package location tells whether the location of the snapshots, as in SHOAL_SNAPSHOTS, is a directory. If a
+// database's connection string were mistaken for a path, the snapshots would go into a new directory instead
+// of the database, and that directory's name would show the password.
 package location
 
 import (

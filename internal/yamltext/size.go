@@ -13,10 +13,12 @@ const MaxSize = 16 << 20
 
 // separatorSize is the number of bytes that a line break or a punctuation mark adds to the size of a file.
 //
-// The length of a text says little about its memory. The YAML library builds the whole document before
-// anything is validated, and needs about 1 kB for each element of {a,a,a}, which has only 2 bytes of text.
-// Every element begins with a separator or follows one, and so does each limit of a rule, and each level of
-// a rule's name for Envoy. With this weight, no file takes much more than five times MaxSize to parse.
+// The length of a text says little about the memory that parsing it takes. The YAML library builds the whole
+// document before anything is validated, and needs about 1 kB for each element of {a,a,a}, which has only 2
+// bytes of text. Counting separators (see the constant separators) bounds the number of elements, because
+// every element begins with a separator or follows one. So does each limit of a rule, and each level of a
+// rule's name for Envoy. With 224 bytes for each separator, no file takes much more than five times MaxSize
+// to parse.
 const separatorSize = 224
 
 // CheckSize returns an error if a file is larger than MaxSize. The error names no remedy, because that

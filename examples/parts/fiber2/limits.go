@@ -89,7 +89,9 @@ func LimitConcurrency(limiter bucket.Limiter, rule *bucket.Rule, key func(*fiber
 // serve sets the rate limit headers, and calls the next handler if the request is allowed.
 func serve(c *fiber.Ctx, rule *bucket.Rule, d bucket.Decision) error {
 	if !d.Allowed {
-		c.Response().Header.Del("RateLimit") // drop what outer limits have set: a refusal describes only this limit
+		// Limits that ran earlier have added their remaining tokens to this header. In a refusal, it should
+		// describe only the limit that has denied the request.
+		c.Response().Header.Del("RateLimit")
 	}
 	header := http.Header{}
 	httpmw.SetHeaders(header, rule, d)

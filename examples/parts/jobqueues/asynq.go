@@ -22,9 +22,9 @@ func (e *postponedError) Error() string { return fmt.Sprint("postponed for ", e.
 // AsynqConfig returns the argument for asynq.NewServer. Shut that server down before you close the node.
 func AsynqConfig() asynq.Config {
 	return asynq.Config{
-		// The tasks of one busy account can occupy about 200 workers in all replicas together, which is
-		// the number of calls that its rate allows in 10 s. Run more workers than the busy accounts
-		// occupy, or the tasks of other accounts have to wait.
+		// An account with a backlog occupies 20 calls per second × (10 s + the length of a call) workers in
+		// all replicas together: 220 if a call takes a second. Run more workers than such accounts occupy, or
+		// the tasks of other accounts have to wait.
 		Concurrency: 300,
 		IsFailure: func(err error) bool { // postponing a task doesn't count toward its MaxRetry
 			_, isPostponed := errors.AsType[*postponedError](err)

@@ -38,9 +38,9 @@ func RiverConfig(node bucket.Limiter) *river.Config {
 	river.AddWorker(workers, &SyncWorker{syncer: syncer{node, newTransport(node)}})
 	return &river.Config{
 		Workers: workers,
-		// The jobs of one busy account can occupy about 200 workers in all replicas together, which is
-		// the number of calls that its rate allows in 10 s. Run more workers than the busy accounts
-		// occupy, or the jobs of other accounts have to wait.
+		// An account with a backlog occupies 20 calls per second × (10 s + the length of a call) workers in
+		// all replicas together: 220 if a call takes a second. Run more workers than such accounts occupy, or
+		// the jobs of other accounts have to wait.
 		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 300}},
 	}
 }

@@ -24,7 +24,7 @@ func NewSlotWorker(node bucket.Limiter) *SlotWorker {
 	transport.Concurrent = bucket.MustRule("provider calls", "10 concurrent")
 	// Running jobs are counted under a rule with another name. Under the calls' rule, ten jobs would hold
 	// all ten slots, and their own calls would wait forever. If HTTP handlers call the provider too, allow
-	// one job less than it has slots, so that a slot is left for the handlers.
+	// only nine jobs, so that a slot is left for the handlers.
 	jobSlots := bucket.MustRule("provider jobs", "10 concurrent")
 	return &SlotWorker{syncer: syncer{node, transport}, jobSlots: jobSlots}
 }
