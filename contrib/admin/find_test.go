@@ -55,6 +55,9 @@ func TestFindKnowsThePlanOfAKey(t *testing.T) {
 		s.wantCards(s.browse("/peek", formIn(s.send("GET", "/", nil), `id="top"`, "peek", "exact", "acme")), card)
 		s.wantCards(s.lookUp("acme"), card)
 		s.wantNot(s.browse("/peek", form("field:customer", "acme", "rule", "api")), `id="plan"`)
+		s.want(s.browse("/peek", form("field:customer", "acme")), "Not checked: limits that count by key.") // search
+		s.rules = s.rules[:3]
+		s.wantNot(s.browse("/peek", form("field:customer", "acme")), "Not checked")
 		s.use(db.plan, "sk_123", 5000)
 		s.want(s.lookUp("sk_123"), planQuestion)
 

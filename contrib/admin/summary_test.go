@@ -151,6 +151,14 @@ func TestSummary(t *testing.T) {
 			story: func(s *server) { s.addQuota("pdf", 1000, 1000); s.addQuota("idle", 10, 0); killSwitch(s, "off") },
 			tone:  "warn", text: "In mode off, which denies nobody: pdf. Mode enforce would deny under pdf.", first: "pdf warn: Would be denied. 1,000 of 1,000",
 		},
+		"a used-up quota in mode shadow": {
+			story: func(s *server) { s.addQuota("pdf", 1000, 1000); killSwitch(s, "shadow") },
+			tone:  "warn", text: "In mode shadow, which denies nobody: pdf. Mode enforce would deny under pdf.", first: "pdf warn: Would be denied.",
+		},
+		"one token is left under the kill switch": {
+			story: func(s *server) { s.addQuota("pdf", 1000, 999); killSwitch(s, "off") },
+			tone:  "warn", text: "In mode off, which denies nobody: pdf. Nearly used up: pdf (1 of 1,000 left).", first: "pdf warn: 999 of 1,000",
+		},
 		"an exempt key": {
 			story: func(s *server) {
 				s.addQuotas(60, "api", 1000, 0)
@@ -169,6 +177,9 @@ func TestSummary(t *testing.T) {
 				s.wantCards(page, tt.first)
 				if got := strings.Contains(page.Body.String(), planQuestion); got != tt.asksForPlan {
 					s.Errorf("the page asks for the plan: %t, want %t", got, tt.asksForPlan)
+				}
+				if first := cardsOf(page)[0]; !first.isOpen && !tt.asksForPlan {
+					s.Errorf("the first card is closed: %+v", first)
 				}
 				s.wantNot(page, "Allowed")
 			})
@@ -193,6 +204,25 @@ func TestChecksOfTwoOwnLimitsBothCount(t *testing.T) {
 	})
 }
 
+func (s *server) wantInOrder(page *httptest.ResponseRecorder, texts ...string) {
+	s.Helper()
+	rest, ok := page.Body.String(), false
+	for _, text := range texts {
+		if _, rest, ok = strings.Cut(rest, text); !ok {
+			s.Fatalf("the page doesn't have %q in this order", texts)
+		}
+	}
+}
+
+// A gold customer, who is a top key, must not first see the denials of smaller plans.
+func TestCardOfSeveralPlans(t *testing.T) {
+	withQuotas(t, func(s *server, _, gold *bucket.Rule) {
+		s.use(gold, "acme", 5000)
+		page := s.browse("/peek", form("rule", "api", "exact", "acme"))
+		s.wantInOrder(page, `class="bucket" data-rule="api">`, "If on api@gold", `aria-label="5 % used"`, "If on api@free", "If on api@trial")
+	})
+}
+
 func TestEveryPlanCanBeChosen(t *testing.T) {
 	for _, plans := range []int{12, 21} {
 		withoutRules(t, func(s *server) {
@@ -200,9 +230,7 @@ func TestEveryPlanCanBeChosen(t *testing.T) {
 			s.addQuota("apikey", 10, 10)
 			page := s.lookUp("acme")
 			s.want(page, fmt.Sprintf(` value="plan%02d"`, plans-1))
-			if text := page.Body.String(); strings.Index(text, `data-rule="apikey"`) > strings.Index(text, `id="plan"`) {
-				s.Error("the plans stand above the denial")
-			}
+			s.wantInOrder(page, `data-rule="apikey"`, `id="plan"`, `data-rule="api"`)
 		})
 	}
 }
