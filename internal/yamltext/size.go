@@ -4,6 +4,7 @@
 package yamltext
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 )
@@ -30,15 +31,36 @@ func CheckSize(data []byte) error {
 	return nil
 }
 
-// separators holds the line break, the indicators of YAML, the dot of its document marker, and the ; and /
-// of rules.
-const separators = "\n-?:,[]{}#&*!|>'\"%.;/"
+// separators holds the separators besides the line break: the indicators of YAML, the dot of its document
+// marker, and the ; and / of rules.
+const separators = "-?:,[]{}#&*!|>'\"%.;/"
 
-// countSeparators counts the separators in data. It skips a dash or a dot after a letter or a digit, as in a
-// UUID or an IP address, because there it only continues a word.
+// countSeparators counts the separators in data, except those in the text of a comment.
 func countSeparators(data []byte) (n int64) {
+	for line := range bytes.FieldsFuncSeq(data, func(r rune) bool { return r == '\n' || r == '\r' }) {
+		n += countInLine(withoutCommentText(line))
+	}
+	return n + int64(bytes.Count(data, []byte("\n")))
+}
+
+// withoutCommentText returns a line up to and including the # that begins its comment. After a quote, a #
+// may be part of a string, so such a line stays whole.
+func withoutCommentText(line []byte) []byte {
+	i := bytes.IndexAny(line, `#"'`)
+	if i < 0 || line[i] != '#' {
+		return line
+	}
+	if isInWord := i > 0 && line[i-1] != ' '; isInWord {
+		return line
+	}
+	return line[:i+1]
+}
+
+// countInLine counts the separators in a line. It skips a dash or a dot after a letter or a digit, as in a
+// UUID or an IP address, because there it only continues a word.
+func countInLine(line []byte) (n int64) {
 	isInWord := false
-	for _, c := range data {
+	for _, c := range line {
 		continuesWord := isInWord && (c == '-' || c == '.')
 		isInWord = isAlphanumeric(c)
 		if isInWord || continuesWord {
