@@ -56,9 +56,9 @@ func healthOf(s *status, e enforcement) health {
 	case len(h.Problems) > 0:
 		h.Title, h.Tone = "Degraded", "warn"
 	case len(s.UnreplacedMembers) > 0:
-		// These members refuse connections; members that merely don't answer fall under the
-		// previous case. They were probably killed, but may still be running behind a firewall, so
-		// qualify the title.
+		// Connections to these lost members are refused. (Members that merely don't answer are among the
+		// Problems, in the previous case.) Their processes were probably killed, but a firewall can also
+		// refuse connections to a running replica, so the title states a condition.
 		h.Title, h.Tone = "Healthy, if the lost members have stopped", "plain"
 		h.Problems = []string{"Connections to " + format.List(s.UnreplacedMembers) + " are refused. A replica that still runs there, behind a firewall, counts separately."}
 	case len(s.Members) == 1:

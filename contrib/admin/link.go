@@ -18,18 +18,20 @@ import (
 // This file turns a view into a link, to which a browser is redirected after a POST. Back and reload
 // then only read.
 //
-// The link holds the whole view, so any replica can show it. A view has keys, and proxies and
-// browsers keep URLs. So it is encrypted, with a random secret that only a session cookie has.
+// The link holds the whole view, so any replica can show it. A view contains customers' keys, which may be
+// credentials, and URLs end up in the logs of proxies and the history of browsers. So the view is encrypted,
+// with a random secret that is stored only in the browser's session cookie.
 
 const (
 	viewParameter = "view"
 	secretCookie  = "shoal-admin"
 	stepCookie    = "shoal-admin-step"
 
-	// maxLinkLength leaves room for the other headers of a redirect. By default, nginx accepts 4 KiB
-	// of them.
+	// maxLinkLength is the maximum length of a link in bytes. By default, nginx accepts 4 KiB of headers in a
+	// response, and a redirect has other headers besides the link.
 	maxLinkLength = 3000
-	// maxViewSize bounds a decompressed view. It has a form, each byte of which may be escaped.
+	// maxViewSize is the maximum size of a decompressed view in bytes. A view contains a form, and URL
+	// encoding can turn each byte of the form into three.
 	maxViewSize = 4 * maxFormSize
 )
 
@@ -46,8 +48,9 @@ func giveSecret(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// dropEarlierPages makes Back ask for the earlier pages again. Despite no-store, Chromium keeps a page
-// in memory until a cookie changes, and would show a question that is already answered.
+// dropEarlierPages changes a cookie, so that the browser's Back button fetches earlier pages from the server.
+// Despite no-store, Chromium keeps a page in memory until a cookie changes, so Back would show a question
+// that is already answered.
 func dropEarlierPages(w http.ResponseWriter, r *http.Request) { setRandomCookie(w, r, stepCookie) }
 
 // setRandomCookie sets a session cookie. Without a Path, it belongs to the path at which the handler

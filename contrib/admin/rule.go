@@ -80,7 +80,8 @@ type override struct {
 // overrides returns the overrides that are in force or ended in the last week, newest first.
 func (a *admin) overrides(known []*bucket.Rule) []override {
 	all, byName := []override{}, find.GroupByName(known)
-	// Many keys may have the same override under a rule with many plans, so each kind is checked once.
+	// A warning takes a check against every plan of the rule, and many keys may have overrides with the same
+	// content. The warning doesn't depend on the key, so it is computed once for each content.
 	warnings := map[cluster.OverrideInfo]string{}
 	for _, o := range slices.Backward(a.node.Overrides()) {
 		kind := cluster.OverrideInfo{Rule: o.Rule, Change: o.Change, Block: o.Block, Ended: o.Ended}

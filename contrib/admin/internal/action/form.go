@@ -13,8 +13,9 @@ import (
 	"github.com/shoal-dev/shoal/contrib/admin/internal/format"
 )
 
-// The field that widens a change, and its values. An empty or missing field never does that,
-// because it may come from an unset variable of a script.
+// AllField applies a change to all keys of a rule (AllKeys), or to all rules (AllRules). An empty or missing
+// key or rule never means "all". Otherwise a script with an unset variable, as in key=$KEY, would change the
+// rule for every customer.
 const (
 	AllField = "all"
 	AllKeys  = "keys"
@@ -37,8 +38,9 @@ func CheckAllField(form url.Values) error {
 	return nil
 }
 
-// parseUntil parses the end time of an override that begins now: its last day in UTC, an RFC 3339
-// time, or a duration. That counts from the question, so that the override ends when the question says.
+// parseUntil parses the end time of an override that begins now: its last day in UTC, an RFC 3339 time, or a
+// duration. In a browser, a duration counts from the time of the question rather than the click on Confirm,
+// so that the override ends at the time that the question has shown.
 func parseUntil(form url.Values) (until time.Time, err error) {
 	text, now := form.Get("until"), time.Now()
 	asked, _ := time.Parse(time.RFC3339Nano, form.Get(AskedField)) // zero for a script

@@ -13,8 +13,9 @@ const (
 	maxAuthorBytes = 200
 )
 
-// noteOf begins a note with the customer's name, which may be "". Overrides and the log have only the digest
-// of a key, so operators need the name to recognize them.
+// noteOf puts the customer's name before a note, as in "acme: abuse", unless customer is "" or the note
+// already begins that way. Overrides and the log have only the digest of a key, so without the name operators
+// couldn't tell whose key it is.
 func noteOf(customer, note string) string {
 	// Without the colons, "acme-labs reported abuse" would seem to name the customer acme.
 	if isNamed := strings.HasPrefix(strings.ToLower(note+":"), strings.ToLower(customer+":")); isNamed || customer == "" {
@@ -24,8 +25,8 @@ func noteOf(customer, note string) string {
 	return string(labeled[:min(len(labeled), MaxNoteLength)])
 }
 
-// signature returns the operator's name with the start of the form's note. An override has no
-// second note for its end, so that one is kept with the name.
+// signature returns the operator's name, followed by as much of the form's note as fits. Node.EndOverride
+// takes an author but no note, so the reason for ending an override is stored as a part of the author.
 func signature(operator string, form url.Values) string {
 	note, room := form.Get("note"), maxAuthorBytes-len(operator+" (“…”)")
 	if note == "" || room <= 0 {

@@ -16,20 +16,23 @@ import (
 // and Bob meanwhile raises the customer to 9,000. Ann's Confirm would now lower the limit, so she is
 // asked again.
 //
-// The question's form carries what the question has assumed. The Confirm may reach a replica of another
-// release, which refuses unknown fields. So the assumptions use fields that the action doesn't need
-// otherwise: IDField and blockedForField.
+// The question's form carries the state that the question has assumed, in two fields: IDField has a
+// fingerprint, and blockedForField ("until") has the time left of a block. The actions that store a premise
+// in these fields have no other use for them. The names are part of the format that replicas exchange: the
+// Confirm may reach a replica of another release, which refuses fields that it doesn't know.
 
-// blockedForField has the time that was left of the key's block when a reset or an unblock was proposed.
+// blockedForField is the field in which the question of a reset or an unblock carries the time that was left
+// of the key's block, as a duration such as "59m30s". In other actions, "until" is the end of an override.
 const blockedForField = "until"
 
-// A premise is the state on which a question rests.
+// A premise is the state that a question has shown to the operator, and that must still hold at the Confirm.
 type premise struct {
-	// fingerprint identifies the limits and overrides that the action replaces or ends. It is "" if they
-	// don't matter, or the action uses IDField itself.
+	// fingerprint identifies the limits and overrides that the action replaces or ends. It is "" if the
+	// action doesn't depend on them, or needs IDField for the ID of an override.
 	fingerprint string
-	// endsBlock reports whether the action ends a ban, and blockedFor is the time left of the longest
-	// block. That time shrinks while the operator reads, so it can't be a part of the fingerprint.
+	// endsBlock reports whether the action would end a ban from Node.Block, and blockedFor is the time left
+	// of the key's longest block. That time shrinks while the operator reads, so it can't be a part of the
+	// fingerprint. If it has grown by the Confirm, the key was blocked again after the question.
 	endsBlock  bool
 	blockedFor time.Duration
 }

@@ -39,7 +39,7 @@ func ByPath(finder *find.Finder) map[string]Action {
 const (
 	ConfirmedField = "confirmed" // the question's ID, if the operator has confirmed it
 	AskedField     = "asked"     // the time of the question, from which a duration counts
-	IDField        = "id"        // the override to end, the one that the kill switch will create, or see premise
+	IDField        = "id"        // the ID of the override to end or of the new kill switch, or a premise's fingerprint
 )
 
 // A Proposal is a validated action that is ready to run.
@@ -124,9 +124,9 @@ func (p Proposal) LogAttrs(form url.Values, done Result) (attrs []any) {
 	return attrs
 }
 
-// successResult returns the result for a change that the given number of replicas applied. The
-// result is marked as partial if any member didn't confirm, or may be running elsewhere. As in the
-// page's first line, a lost member no longer counts once it has been replaced.
+// successResult returns the result for a change that the given number of replicas applied. The result is
+// marked as partial if a member didn't confirm the change, or if a lost member may still be running without
+// it. As in the page's summary of health, a lost member no longer counts once it has been replaced.
 func (a *actions) successResult(text string, replicas int) Result {
 	s := a.node.Status()
 	missing := slices.Concat(s.UnreplacedMembers, s.MaybeCutOff)
@@ -139,7 +139,8 @@ func (a *actions) successResult(text string, replicas int) Result {
 	return Result{Done: texts.String(), Replicas: replicas, IsPartial: silent > 0 || lost > 0}
 }
 
-// CountAnswering leaves out the silent members, which still count as reachable, although requests fail.
+// CountAnswering returns the number of members that answer requests. Reachable alone doesn't show that: a
+// member whose answers are overdue (Silent) can still be Reachable, although requests to it fail.
 func CountAnswering(members []cluster.Member) int {
 	return len(slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return m.Silent || !m.Reachable }))
 }

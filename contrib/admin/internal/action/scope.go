@@ -23,8 +23,9 @@ type scope struct {
 	customer    string         // see find.Target
 	description string         // description for the confirmation prompt
 	rules       []*bucket.Rule // known rules that match name, without overrides applied
-	// The key's buckets under the plans that the customer may have, and their present state. Their rules are
-	// the first of rules.
+	// targets has the key's buckets under the plans that the customer may have, and found has their present
+	// state. targets[i] and found[i] belong to rules[i]; any further rules are plans that the customer
+	// doesn't have. Both are nil if the scope is for all keys.
 	targets []find.Target
 	found   []judge.Finding
 }
@@ -107,7 +108,8 @@ func (s scope) otherPlansWarning(before, after []*bucket.Rule) string {
 	return "this lowers the limit that the customer would have under " + format.List(lowered) + "."
 }
 
-// mayDiffer reports whether the scope's key may have other numbers than the limit with a text.
+// mayDiffer reports whether the scope's key may have a count or burst of its own under a limit. text
+// identifies the limit; see find.LimitText.
 func (s scope) mayDiffer(text string) bool {
 	return slices.ContainsFunc(s.found, func(f judge.Finding) bool {
 		i := slices.IndexFunc(f.InForce.Limits(), func(l bucket.Limit) bool { return find.LimitText(l) == text })
@@ -132,7 +134,7 @@ func (s scope) usedUpWarning(change bucket.Change, after []*bucket.Rule) string 
 	for i, f := range s.found {
 		isSet, limits := judge.Touches(change, after[i]), after[i].Limits()
 		for j, u := range f.Usage.Limits {
-			isUsedUp := u.Used > limits[j].Capacity() || u.Used >= max(limits[j].Count, limits[j].Capacity()) // a small burst soon refills
+			isUsedUp := u.Used > limits[j].Capacity() || u.Used >= max(limits[j].Count, limits[j].Capacity()) // using up a burst below the count isn't enough: it soon refills
 			if isSet[j] && isUsedUp && after[i].Mode() == bucket.Enforce {
 				return fmt.Sprintf("the key has used %s, so it will be denied under %s.", format.Number(u.Used), format.Limit(limits[j]))
 			}

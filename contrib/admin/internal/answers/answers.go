@@ -1,15 +1,18 @@
-// Package answers lets each question of the admin page be answered once, although every click may reach
-// another replica.
+// Package answers ensures that a question of the admin page, such as "Give 500 tokens back?", is answered at
+// most once, although each click on Confirm or Cancel may reach a different replica.
 //
-// The ID of a question names up to three entries with different owners. Confirm and Cancel both claim
-// them. A request wins if it is first at every entry whose owner answers, and these are a majority.
-// It then records its outcome for the others. So a crash may lose one claim, and a frozen replica
-// stops no click. A click that such a replica holds has lost when it runs again. A request that doesn't
-// win abandons its claims, so the entries also show when nobody has won.
+// The clicks are decided by a vote. The ID of a question names up to three entries, which are keys in the
+// cluster's buckets with different owners. The request of each click claims the entries. It wins if it is the
+// first claimant at every entry whose owner answers, and those entries are a majority. The winner acts, and
+// records the outcome in the entries, where later requests read it. So the vote survives the crash of one of
+// three owners, and one frozen owner doesn't keep a click from winning. If a click is stuck at a frozen
+// replica while another click wins, the stuck click loses when the replica resumes. A request that doesn't
+// win marks its claims as abandoned, so the entries also show when nobody has won.
 //
-// A single entry for each question would be much simpler, but has two faults. If its owner crashes or is
-// replaced before the claim is copied, the next click wins again, and a refund runs twice. And while its
-// owner is frozen, no click can win, so with three replicas a third of all questions can't be answered.
+// One token for each question, which the first click takes, would be much simpler than a vote, but has two
+// faults. If the token's owner crashes or freezes before its standby has a copy of the claim, the next owner
+// hands out the token again, and a refund runs twice. And while the owner is frozen, no click can win, so one
+// frozen replica of three makes a third of all clicks fail.
 package answers
 
 import (
@@ -35,7 +38,8 @@ type Register struct {
 // An Outcome says what has become of a question.
 type Outcome int
 
-// The outcomes before numMarks are also the marks of an entry.
+// Each outcome before numMarks is also a mark: a counter in each entry, which is kept as the used tokens of
+// one limit. A request records an outcome by adding to that outcome's mark.
 const (
 	claimed    Outcome = iota // a request has claimed the question, and recorded nothing so far
 	Canceled                  // the operator has canceled the action
@@ -50,20 +54,26 @@ const (
 	unknown   // the entries are lost or expired, or their owners don't answer
 )
 
-// IsInDoubt reports whether no winner has recorded o, so an urgent action may have run, or may still run.
+// IsInDoubt reports whether o is neither Open nor an outcome that a winner has recorded. That includes
+// Abandoned, because the page runs urgent actions, such as the kill switch, without winning the vote. Such an
+// action may have run, or may still run.
 func (o Outcome) IsInDoubt() bool { return o == claimed || o == Abandoned || o == unknown }
 
-// The mark "claimed" counts the creation of an entry and its claims. A claim has an even weight, so an
-// entry that has lost its creation never looks open, or claimed for the first time. Abandoning a
-// claim raises it to abandonedWeight, so the count modulo 54 shows the claims that aren't abandoned.
-// That weight is a compromise: 27 pending claims would look like none, and after 18 abandoned ones the
-// count nears the mark's limit of 1,000. Replicas of all releases must use the same weights.
+// The mark "claimed" holds the state of an entry in one number. Creating the entry adds 1, a claim adds 2,
+// and abandoning a claim adds another 52, for a total of 54. So 1 means open, 3 claimed once, 55 that the
+// only claim is abandoned, and 57 that one claim is abandoned and another is pending.
+//
+// Only the creation has an odd weight. An entry that was lost in a crash restarts at 0 and stays even, so it
+// never looks open, or claimed for the first time. The count modulo 54 shows the pending claims. The weight
+// 54 is a compromise: 27 pending claims would look like one abandoned claim, and a larger weight would reach
+// the mark's limit of 1,000 sooner, which now has room for 18 abandoned claims. Replicas of all releases must
+// use the same weights.
 const creationWeight, claimWeight, abandonedWeight = 1, 2, 54
 
 const (
 	entriesPerQuestion = 3
-	maxOwnersAsked     = 2 * entriesPerQuestion // each silent one costs a RequestTimeout
-	maxCandidates      = 64                     // random entries that create tries, to find different owners
+	maxOwnersAsked     = 2 * entriesPerQuestion // each owner that doesn't answer delays Create by a RequestTimeout
+	maxCandidates      = 64                     // random entries that Create tries, to find different owners
 	questionTTL        = 12 * time.Hour
 
 	// outcomeTimeout is how long the second click of a double click waits for the first one's
@@ -74,7 +84,8 @@ const (
 
 // New returns the register of a node's cluster.
 func New(node *cluster.Node) *Register {
-	// The policy exempts a rule from the kill switch.
+	// The kill switch spares rules with "policy deny". Without that policy it would switch these rules off,
+	// and no answer would be recorded.
 	rule := func(limits ...string) *bucket.Rule {
 		return bucket.MustRule("shoal confirmations", strings.Join(limits, "; ")+"; policy deny")
 	}
@@ -88,7 +99,8 @@ func New(node *cluster.Node) *Register {
 	return r
 }
 
-// Create returns the ID of a new question, or "" if no owner answers. It skips those that don't.
+// Create creates the entries of a new question, and returns the question's ID. It skips owners that don't
+// answer, and returns "" if no owner answers.
 func (r *Register) Create(ctx context.Context) (id string) {
 	var entries []string
 	isAsked := map[string]bool{}
@@ -109,12 +121,14 @@ func (r *Register) Create(ctx context.Context) (id string) {
 	return strings.Join(entries, ".")
 }
 
-// Claim returns Open to at most one caller, who must then call Record. The others get the outcome.
+// Claim tries to win a question. It returns Open to at most one caller, who must then call Record. Any other
+// caller gets the question's outcome, which may be in doubt. If the winner is still acting, Claim waits up to
+// outcomeTimeout for that outcome.
 func (r *Register) Claim(ctx context.Context, id string) Outcome {
-	// All requests claim the entries in the same order. Otherwise two could each win one, and
-	// neither would act.
+	// All requests claim the entries in the same order. Otherwise two requests could each be first at a
+	// different entry, both would lose, and the action wouldn't run.
 	won, entries := 0, entriesOf(id)
-	abandon := func(entry string) { r.add(ctx, entry, claimed, abandonedWeight-claimWeight) } // a silent owner gets it later
+	abandon := func(entry string) { r.add(ctx, entry, claimed, abandonedWeight-claimWeight) } // a frozen owner applies this when it resumes
 	for i, entry := range entries {
 		switch count, isExact := r.add(ctx, entry, claimed, claimWeight); {
 		case !isExact:
@@ -132,8 +146,9 @@ func (r *Register) Claim(ctx context.Context, id string) Outcome {
 	return Open
 }
 
-// Withdraw ends a question whose action hasn't run, and returns o. After that the action never runs.
-// If another request has claimed the question, or may have, it returns that one's outcome instead.
+// Withdraw ends a question without running its action: it claims the question, records o, and returns o. No
+// later click can win. If another request has claimed the question, or may have, Withdraw returns what Claim
+// has returned instead.
 func (r *Register) Withdraw(ctx context.Context, id string, o Outcome) Outcome {
 	if earlier := r.Claim(ctx, id); earlier != Open {
 		return earlier
@@ -147,7 +162,8 @@ func (r *Register) Record(ctx context.Context, id string, o Outcome) {
 	parallel.Each(entriesOf(id), func(entry string) { r.add(ctx, entry, o, 1) })
 }
 
-// await returns the outcome of a question that the caller couldn't claim, which is never open.
+// await returns the outcome of a question that the caller has failed to claim. While a claim is pending, it
+// waits up to outcomeTimeout. It never returns Open, which would tell the caller to run the action.
 func (r *Register) await(ctx context.Context, id string) Outcome {
 	deadline := time.Now().Add(outcomeTimeout)
 	o := r.Read(ctx, id)
@@ -161,8 +177,9 @@ func (r *Register) await(ctx context.Context, id string) Outcome {
 	return o
 }
 
-// Read returns the outcome of a question, and changes nothing. One entry proves a claim or its
-// outcome, but only a majority proves that the question is open, or abandoned.
+// Read returns the outcome of a question, and changes nothing. One entry is enough to prove a claim or an
+// outcome. But a single entry may have missed the winner's claim, so only a majority of the entries proves
+// that the question is open, or abandoned.
 func (r *Register) Read(ctx context.Context, id string) Outcome {
 	counts := map[Outcome]int{}
 	for _, entry := range entriesOf(id) {
@@ -192,7 +209,7 @@ func (r *Register) readEntry(ctx context.Context, entry string) Outcome {
 	if count%claimWeight != creationWeight { // never created, or lost
 		return unknown
 	}
-	for mark := Done; mark > claimed; mark-- { // an urgent action may have several outcomes
+	for mark := Done; mark > claimed; mark-- { // an urgent action (see IsInDoubt) may add a second mark; the highest counts
 		if usage.Limits[mark].Used > 0 {
 			return mark
 		}
@@ -215,8 +232,10 @@ func (r *Register) add(ctx context.Context, entry string, mark Outcome, weight i
 	return r.marks[mark].Capacity() - d.Remaining, err == nil && !d.Degraded
 }
 
-// areMajorityOfOwners reports whether so many entries of a question decide it for the whole cluster. A replica
-// that a split has left alone owns every entry, but the other side may have won them too.
+// areMajorityOfOwners reports whether the given number of entries is a majority of a question's entries,
+// counting at most one entry for each current member. A replica that a split has left alone becomes the owner
+// of all three entries, and could win them all, while the other side of the split wins them too. With one
+// member, those three count as one, which is no majority.
 func (r *Register) areMajorityOfOwners(entries int, id string) bool {
 	return isMajority(min(entries, len(r.node.Status().Members)), id)
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/shoal-dev/shoal/internal/catalog"
 )
 
-// The names of form fields. A click may reach a replica of another release, and parseForm refuses the names
-// that a replica doesn't know, unless they begin with FieldPrefix. So a new field must have that prefix.
+// The names of form fields. A form from this replica may be posted to a replica of another release. The admin
+// page there refuses fields that it doesn't know, but accepts any name that begins with FieldPrefix. So a new
+// field must have that prefix.
 const (
 	FieldPrefix   = "field:"             // prefix for the inputs of key functions
 	PlanField     = FieldPrefix + "plan" // the customer's plan, under all rules that have it
@@ -22,7 +23,8 @@ const (
 	ExactField    = "exact"              // the final key, which bypasses the key functions
 	OwnField      = "own"                // the customer's own limits, as the operator has entered them
 
-	// PreviousField has the encoded lookup with which the lookup form was filled; see KeepChoices.
+	// PreviousField is a hidden field of the lookup form. It has the URL-encoded fields of the lookup whose
+	// result the page shows; see KeepChoices.
 	PreviousField = FieldPrefix + "previous lookup"
 	// checkedPrefix begins the names that CheckedField returns.
 	checkedPrefix = FieldPrefix + "checked limit "
@@ -73,8 +75,10 @@ func hasExactKey(form url.Values) bool {
 	return form.Has(ExactField) && form.Get("key") == "" && len(CustomerFields(form)) == 0
 }
 
-// readingsOf returns the ways to read a form as the inputs of a key function; there is at least
-// one. If the form names none of the inputs, its field "key" can be each that identifies a client.
+// readingsOf returns the sets of inputs with which to try a key function; there is at least one set. If the
+// form names any of the function's inputs, as in "field:address", those are the only set. Otherwise the
+// form's field "key" is tried as each input that identifies a client by itself. For example, if the function
+// takes an API key or else an address, there is one set for each of the two.
 func readingsOf(form url.Values, source catalog.Source) (readings []catalog.Values) {
 	named := catalog.Values{}
 	for i, name := range formFields(source) {
@@ -107,8 +111,9 @@ func CustomerFields(form url.Values) url.Values {
 	return customer
 }
 
-// CheckedField returns the name of the field that remembers the own limits that the operator has entered for
-// a key under a rule, while they check or change other rules. rule includes the plan.
+// CheckedField returns the name of a hidden field for one key under one rule; rule includes the plan. An
+// operator can enter a customer's own limits on a card, to check the usage against them. The field remembers
+// those limits, so that they still apply after the operator has checked or changed another rule.
 func CheckedField(rule, key string) string { return checkedPrefix + strconv.Quote(rule) + key }
 
 // CheckedFields returns the fields of a form that CheckedField has named.
@@ -139,9 +144,9 @@ func KeepChoices(form url.Values) {
 // LimitText returns a limit in the syntax of rules.
 func LimitText(l bucket.Limit) string { return bucket.Change{Limits: []bucket.Limit{l}}.String() }
 
-// ParseLimits parses the limits in a form. They come from the limit field, or from the
-// page's count and burst fields. mayDiffer reports whether the customer may have other numbers than the
-// limit with a text.
+// ParseLimits parses the limits in a form. They come from the limit field, or from the page's count and burst
+// fields. mayDiffer gets the LimitText of a limit, and reports whether the customer may have a count or burst
+// of their own under that limit.
 func ParseLimits(form url.Values, mayDiffer func(text string) bool) (change bucket.Change, err error) {
 	if text := form.Get("limit"); text != "" {
 		if change, err = bucket.ParseChange(text); err != nil {
@@ -168,8 +173,9 @@ func ParseLimits(form url.Values, mayDiffer func(text string) bool) (change buck
 	return change, nil
 }
 
-// editedLimit parses text as a single limit, and replaces its count and burst. An empty count or
-// burst keeps the original value, unless the customer may have another one.
+// editedLimit parses text as a single limit, and replaces its count and burst. An empty count or burst keeps
+// the number in text. If mayDiffer is true, keeping a number is an error, because the rule's number would
+// silently replace the customer's own.
 func editedLimit(text, count, burst string, mayDiffer bool) (l bucket.Limit, err error) {
 	change, err := bucket.ParseChange(text)
 	if err != nil || len(change.Limits) != 1 {

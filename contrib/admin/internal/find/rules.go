@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-dev/shoal/bucket"
 )
 
-// Rules returns the known rules, without priorities and duplicates.
+// Rules returns the known rules, each once and at normal priority.
 func (f *Finder) Rules() []*bucket.Rule {
 	routes := slices.CompactFunc(f.rulesWithKeySources(), func(a, b route) bool { return a.Rule == b.Rule })
 	rules, seen := make([]*bucket.Rule, 0, len(routes)), make(map[string]bool, len(routes))
@@ -38,7 +38,8 @@ func GroupByName(rules []*bucket.Rule) map[string][]*bucket.Rule {
 	return groups
 }
 
-// NamesOf returns the name of a rule, and then that of its plan, if it has one.
+// NamesOf returns the names that select a rule: "api" and "api@gold" for a plan, or only "api" for a rule
+// without a plan.
 func NamesOf(rule *bucket.Rule) []string {
 	return slices.Compact([]string{rule.Name(), rule.FullName()})
 }
@@ -58,13 +59,15 @@ func WithoutPriority(rule *bucket.Rule) *bucket.Rule {
 	return rule
 }
 
-// NoPlan is the value of PlanField for the customers who have a rule itself, and none of its plans.
+// NoPlan is the value of PlanField for customers who have the rule without a plan, such as api rather than
+// api@gold.
 const NoPlan = "@"
 
 // PlanOf returns the value of PlanField that selects a rule.
 func PlanOf(rule *bucket.Rule) string { return cmp.Or(rule.Plan(), NoPlan) }
 
-// Plans returns the sorted plans among which an operator must choose: those of the rules that have several.
+// Plans returns the values of PlanField among which an operator can choose, sorted. It includes the plans of
+// a rule only if that rule has more than one.
 func Plans(rules []*bucket.Rule) []string {
 	first, plans := map[string]string{}, map[string]bool{}
 	for _, rule := range rules {

@@ -36,9 +36,10 @@ func (f *Finder) targetsOfName(ctx context.Context, form url.Values) ([]Target, 
 	return targets, nil
 }
 
-// targetsOfKeys returns what Options.Find knows about derived targets, other than those that are already
-// named. A key from Top keys or from a request comes without a customer's name, but in many services the key
-// is that name. An error of Find usually means that the key is no name, so it is ignored.
+// targetsOfKeys asks Options.Find for the plans of the derived targets. It skips those in named, which Find
+// has already returned for the form's customer. A key from the top keys or from a request comes without a
+// customer's name, but in many services the key is that name, so Find is called with the key. An error from
+// Find usually means that the key isn't a name, so it is ignored.
 func (f *Finder) targetsOfKeys(ctx context.Context, derived, named []Target) (found []Target) {
 	if f.Find == nil {
 		return nil

@@ -1,5 +1,5 @@
-// Package find says which buckets a form of the admin page means: under which rules and plans, and with
-// which keys. It judges none of them.
+// Package find determines which buckets a form of the admin page selects: under which rules and plans, and
+// with which keys. Package judge then reports the state of those buckets.
 package find
 
 import (
@@ -47,7 +47,7 @@ type Origin int
 const (
 	Listed   Origin = iota // from a middleware or Finder.Listed
 	Supplied               // from Finder.Find, for this customer
-	LastSeen               // from the key's last request, because only the top keys name the rule
+	LastSeen               // from the key's last request, because the rule is known only from the node's top keys
 )
 
 // A Group identifies the buckets of one key under all plans of a rule.
@@ -108,7 +108,8 @@ func (f *Finder) otherRuleError(ctx context.Context, form url.Values) error {
 	return nil
 }
 
-// onPlan leaves out the other plans of each rule that has the given one. A rule without it keeps them all.
+// onPlan narrows the targets to the given plan: for "gold", it keeps api@gold and drops api@free. A rule that
+// doesn't have the given plan keeps all its plans.
 func onPlan(targets []Target, plan string) []Target {
 	hasPlan := map[Group]bool{}
 	for _, t := range targets {
@@ -117,8 +118,9 @@ func onPlan(targets []Target, plan string) []Target {
 	return slices.DeleteFunc(targets, func(t Target) bool { return hasPlan[t.Group()] && PlanOf(t.Rule) != plan })
 }
 
-// OneKey returns the bucket that an action changes, and then that key under the other plans that the
-// form selects.
+// OneKey returns the targets of an action, which all have the same key. The first is the bucket that the
+// action changes, and any others are that key under the other plans that the form selects. OneKey fails if
+// the form names no rule, or yields several keys.
 func (f *Finder) OneKey(ctx context.Context, form url.Values) ([]Target, error) {
 	if form.Get("rule") == "" {
 		return nil, errors.New("rule: missing; set it to the name of a rule")
@@ -130,13 +132,13 @@ func (f *Finder) OneKey(ctx context.Context, form url.Values) ([]Target, error) 
 	if slices.ContainsFunc(targets, func(t Target) bool { return t.Key != targets[0].Key }) {
 		return nil, errors.New("the rule has several key functions, which derive different keys from this input; look up the customer, and set exact to one of the keys")
 	}
-	isSeen := map[string]bool{} // to an action, the priorities of a rule are one bucket
+	isSeen := map[string]bool{} // a rule and its low-priority version share their buckets, so keep only one
 	targets = slices.DeleteFunc(targets, func(t Target) (isRepeated bool) {
 		id := WithoutPriority(t.Rule).String()
 		isRepeated, isSeen[id] = isSeen[id], true
 		return isRepeated
 	})
-	// A rule's name also selects its plans, but the rule itself goes first.
+	// The name "api" selects the rule api and plans such as api@gold. Move the exact match to the front.
 	i := max(0, slices.IndexFunc(targets, func(t Target) bool { return t.Rule.FullName() == form.Get("rule") }))
 	targets[0], targets[i] = targets[i], targets[0]
 	if t := targets[0]; t.IsSharedByAll && !hasExactKey(form) {
@@ -145,8 +147,9 @@ func (f *Finder) OneKey(ctx context.Context, form url.Values) ([]Target, error) 
 	return targets, Enter(targets, form)
 }
 
-// Enter gives the limits in the form's OwnField to the targets that the form selects and that they fit.
-// It fails if there is none.
+// Enter parses the customer's own limits in the form's OwnField, and stores them in Entered of each target
+// that the form selects and whose rule they fit. It fails if no target takes them, and does nothing if the
+// field is empty.
 func Enter(targets []Target, form url.Values) error {
 	if form.Get(OwnField) == "" {
 		return nil
@@ -168,8 +171,8 @@ func Enter(targets []Target, form url.Values) error {
 	return nil
 }
 
-// EnterChecked gives the targets the own limits that a form remembers from earlier checks. It skips limits
-// that no longer fit, as after an edit of the rule.
+// EnterChecked is like Enter, for the limits that the operator has entered earlier, and that the form
+// remembers; see CheckedField. It skips limits that no longer fit their rule, as after an edit of the rule.
 func EnterChecked(targets []Target, form url.Values) {
 	for i, t := range targets {
 		if text := form.Get(CheckedField(t.Rule.FullName(), t.Key)); text != "" {

@@ -29,8 +29,8 @@ func metersOf(f Finding) (meters []Meter) {
 	return meters
 }
 
-// Share returns the used part of the tokens that the key may take. It exceeds 1 if the key has used
-// more, as after a move to a smaller plan.
+// Share returns the used tokens as a fraction of the limit's capacity without Reserved. It exceeds 1 if the
+// key has used more than that, as after a move to a smaller plan.
 func (m Meter) Share() float64 {
 	return float64(m.Used) / float64(max(1, m.Limit.Capacity()-m.Reserved))
 }

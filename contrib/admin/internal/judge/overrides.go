@@ -27,8 +27,8 @@ func overridesInForce(node *cluster.Node) overrideIndex {
 	return index
 }
 
-// of returns the overrides for a key under a rule, the weakest first, as cluster.Override ranks them.
-// The digest is "" for a key without overrides of its own.
+// of returns the overrides for a key under a rule, in the order of precedence that cluster.Override
+// describes, the weakest first. If digest is "", it returns only the overrides that apply to all keys.
 func (index overrideIndex) of(rule *bucket.Rule, digest string) (found []cluster.OverrideInfo) {
 	for _, digest := range slices.Compact([]string{"", digest}) {
 		for _, name := range find.NamesOf(rule) {
@@ -41,7 +41,9 @@ func (index overrideIndex) of(rule *bucket.Rule, digest string) (found []cluster
 	return found
 }
 
-// Predict returns the rules in force for the key with a digest as they would be after adding override o.
+// Predict returns what the rules inForce would become if override o were added. digest identifies the key for
+// which they are in force, or is "" for all keys. Predict applies o and then the stronger overrides again,
+// because those take precedence over o.
 func Predict(node *cluster.Node, inForce []*bucket.Rule, digest string, o cluster.OverrideInfo) []*bucket.Rule {
 	rules, index, where := slices.Clone(inForce), overridesInForce(node), overrideScope{o.Rule, o.Digest}
 	index[where] = append(index[where], o)
@@ -107,7 +109,8 @@ func Overlaps(a, b cluster.OverrideInfo) bool {
 	return sharePlan && a.Digest == b.Digest && (a.Block && b.Block || shareSetting(a, b))
 }
 
-// ExemptsKey reports whether o is in force for a single key, and sets what general sets for all keys.
+// ExemptsKey reports whether o exempts one key from general, an override for all keys: o is in force for that
+// key, and changes a setting that general changes too.
 func ExemptsKey(o, general cluster.OverrideInfo) bool {
 	if general.Digest != "" || o.Digest == "" {
 		return false

@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-dev/shoal/contrib/admin/internal/judge"
 )
 
-// MaxListed is the number of rules, cards or effects that a page lists. With 10,000, a browser would get
-// megabytes.
+// MaxListed is the maximum number of rules, cards or effects that a page lists. Without it, the page of a
+// service with 10,000 rules would have megabytes.
 const MaxListed = 50
 
 // An Effect is what an override does to one rule in force.
@@ -21,8 +21,8 @@ type Effect struct {
 	MayDiffer     []bool // see judge.Finding; nil if the limits of Before are certain
 }
 
-// Effects describes how each rule differs after a change for the given name, or why it doesn't. Beyond
-// MaxListed rules, it only counts them.
+// Effects describes how a change alters each rule, or why it leaves a rule as it is. name is the rule or plan
+// that the change is for, or "" for the kill switch. Beyond MaxListed rules, Effects only counts them.
 func Effects(name string, change bucket.Change, all []Effect) (texts []string) {
 	for _, e := range all {
 		text := e.describe(change)
@@ -98,7 +98,8 @@ func WhyIneffective(o cluster.OverrideInfo, rules []*bucket.Rule) string {
 	return ""
 }
 
-// UsageEffect describes a change of a key's usage. It names no count, because the customer may have another.
+// UsageEffect describes a change of a key's usage, such as "Per day: from 990 used to 490." It omits the
+// limit's count, because the customer may have a limit of their own with another count.
 func UsageEffect(before bucket.LimitUsage, used int64) string {
 	return fmt.Sprintf("%s: from %s used to %s.", format.Counter(before.Limit), format.Number(before.Used), format.Number(used))
 }
