@@ -46,10 +46,12 @@ func (s *service) authenticate(next http.Handler, keys *keyCache) http.Handler {
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), accountKey{}, account{c.id, p})))
 	}
 
-	// Each invented key costs a query, so an address may send only so many. Customers can share an address,
-	// and only their plans should limit them. So a key that this replica knows skips the limit. A key that was
-	// issued after the replica's start counts until one of its requests has passed, and that request gets its
-	// token back. TrustHops(1) is right behind one load balancer.
+	// Each invented API key costs a database query, so an address may send only 1,000 of them a minute. But
+	// customers can share an address with such a sender, and only their plans should limit them. So a key
+	// that this replica knows skips the limit. A key that was issued after the replica's start isn't known
+	// until its first request has passed the limit. That request gets its token back, because OnlyStatus
+	// charges only responses with 401. TrustHops(1) assumes exactly one load balancer in front of the
+	// service.
 	hasKnownKey := func(r *http.Request) bool { return keys.knows(hashOfKey(r)) }
 	invented := httpmw.New(s.limiter, httpmw.TrustHops(1)).
 		Rule("invented keys", "1000/minute", httpmw.SkipIf(hasKnownKey), httpmw.OnlyStatus(http.StatusUnauthorized))
@@ -73,8 +75,9 @@ type cachedKey struct {
 	expires  time.Time
 }
 
-// newKeyCache returns a cache that already knows the given keys. With an empty cache, invented keys could
-// use up an address's limit after each deploy, and lock out the customers at that address.
+// newKeyCache returns a cache that already knows the given keys. Only known keys skip the limit on invented
+// keys. If the cache began empty, a flood of invented keys could use up an address's limit after each deploy,
+// and lock out the real customers at that address.
 func newKeyCache(store store, validKeys []keyHash) *keyCache {
 	k := &keyCache{store: store}
 	for _, hash := range validKeys {

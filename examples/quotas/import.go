@@ -29,8 +29,9 @@ type oldCount struct {
 	asOf     time.Time
 }
 
-// importFile takes over the counts of another limiter. Run it once, beside the running replicas, and again
-// if it fails. A run on a later day would undo the resets that operators have made since.
+// importFile takes over the counts of another limiter. Run it once, beside the running replicas, and again if
+// it fails. Don't repeat it on a later day: it would raise the counts to those of the file again, and so undo
+// the resets that operators have made since.
 func importFile(ctx context.Context, config cluster.Config, store store, file io.Reader) error {
 	counts, err := readCounts(file)
 	if err != nil {
@@ -52,8 +53,8 @@ func importFile(ctx context.Context, config cluster.Config, store store, file io
 	return s.importCounts(ctx, node, counts)
 }
 
-// importCounts imports each count that it can, and returns an error that names the other lines. An error
-// that isn't the fault of a line, such as an outage, ends the import.
+// importCounts imports each count that it can, and returns an error that names the lines that it had to
+// refuse. An error that isn't the fault of a line, such as an outage, ends the import.
 func (s *service) importCounts(ctx context.Context, node *cluster.Node, counts []oldCount) error {
 	var refused []error
 	for _, count := range counts {
@@ -98,14 +99,15 @@ func readCounts(file io.Reader) ([]oldCount, error) {
 			break
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w, after reading %q", err, fields) // the quotes show a tab or a semicolon
+			return nil, fmt.Errorf("%w, after reading %q", err, fields) // %q reveals a wrong separator, such as a tab or a semicolon
 		}
 		line, _ := reader.FieldPos(0)
 		count, err := parseCount(line, fields)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
-		// ImportQuota raises a count, so of 300 and 450 it would keep 450, and not their sum.
+		// ImportQuota raises the usage to the given count, rather than adding to it. For two lines with 300
+		// and 450, the customer would end up with 450 instead of 750.
 		if first, ok := lineOf[count.customer]; ok {
 			return nil, fmt.Errorf("lines %d and %d both have the customer %q; merge them", first, line, count.customer)
 		}
@@ -134,8 +136,9 @@ func parseCount(line int, fields []string) (oldCount, error) {
 	return oldCount{line, id, used, asOf}, err
 }
 
-// parseTime reads a time of RFC 3339, also with an offset such as +0100, or a timestamptz as PostgreSQL prints
-// it: 2027-01-17 09:30:00+00. It requires a time zone, or a time near midnight could lie in either of two periods.
+// parseTime reads a time of RFC 3339, also with an offset such as +0100, or a timestamptz as PostgreSQL
+// prints it: 2027-01-17 09:30:00+00. It requires a time zone, because otherwise a time near the end of a
+// month could belong to either month's quota.
 func parseTime(text string) (time.Time, error) {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02 15:04:05Z07", "2006-01-02 15:04:05Z07:00"} {
 		if t, err := time.Parse(layout, text); err == nil {

@@ -29,8 +29,9 @@ func (s *service) apiRoutes(validKeys []keyHash) http.Handler {
 	return s.authenticate(api, newKeyCache(s.store, validKeys))
 }
 
-// freeErrors returns what a response costs the quota. The middleware doesn't ask it after a 504, a hang-up or a
-// panic: the work may have been done, so the route's cost stays charged.
+// freeErrors makes server errors free: it returns what a response costs the quota. The middleware doesn't
+// call it after a 504, a client's disconnect or a panic. In those cases the work may have been done, so the
+// route's cost stays charged.
 func freeErrors(status int, _ http.Header) int64 {
 	if status >= 500 {
 		return 0

@@ -84,7 +84,7 @@ func serve(ctx context.Context, o options, config cluster.Config, store store) (
 func awaitStore(ctx context.Context, store store) ([]keyHash, error) {
 	for ctx.Err() == nil {
 		keys, readErr := store.validKeys(ctx)
-		err := cmp.Or(readErr, store.saveReadings(ctx, nil)) // a read alone would miss a read-only server
+		err := cmp.Or(readErr, store.saveReadings(ctx, nil)) // the empty write detects a read-only database
 		if err == nil {
 			return keys, nil
 		}
