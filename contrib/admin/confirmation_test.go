@@ -224,6 +224,7 @@ func TestCrashAfterConfirm(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		for _, f := range confirmed {
+			pages[1].use(pages[1].rules[0], key, 11) // if the usage fell, the next Confirm would ask again
 			pages[0].submit("/give", f)
 		}
 		c.Kill(c.Replicas[0])
@@ -231,7 +232,7 @@ func TestCrashAfterConfirm(t *testing.T) {
 		for _, f := range confirmed {
 			page := pages[2].browse("/give", f)
 			pages[2].wantResult(page, "plain", "has taken effect once")
-			pages[2].want(page, "780 used")
+			pages[2].want(page, "912 used")
 		}
 	})
 }

@@ -63,6 +63,26 @@ func TestConfirmDoesWhatItsQuestionSaid(t *testing.T) {
 	}
 }
 
+// Ann and Bob answer the same ticket. The customer must not get the tokens twice.
+func TestConfirmAfterAnotherRefund(t *testing.T) {
+	acme := form("rule", "api@free", "key", "acme", "tokens", "100")
+	for path, again := range map[string]string{"/give": "from 800 used to 700", "/reset": "from 800 used to 0"} {
+		t.Run(path, func(t *testing.T) {
+			withQuotas(t, func(s *server, free, _ *bucket.Rule) {
+				s.use(free, "acme", 900)
+				page := s.browse(path, acme)
+				s.ask("POST", "/give", acme)
+				page = s.browse(path, press(page, "confirmed"))
+				s.wantResult(page, "warn", "Nothing has changed: the key got tokens back after you were asked.")
+				s.want(page, again)
+
+				s.use(free, "acme", 1) // the customer's own requests bring no further question
+				s.wantResult(s.browse(path, press(page, "confirmed")), "good", "It took effect")
+			})
+		})
+	}
+}
+
 func TestConfirmWhileTheDatabaseIsStopped(t *testing.T) {
 	withDatabase(t, func(s *server, db *database) {
 		question := s.browse("/give", form("rule", "api", "field:customer", "acme", "tokens", "10"))

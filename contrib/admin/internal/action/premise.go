@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/shoal-dev/shoal/bucket"
 	"github.com/shoal-dev/shoal/contrib/admin/internal/find"
 )
 
@@ -17,9 +19,9 @@ import (
 // asked again.
 //
 // The question's form carries the state that the question has assumed, in two fields: IDField has a
-// fingerprint, and blockedForField ("until") has the time left of a block. The actions that store a premise
-// in these fields have no other use for them. The names are part of the format that replicas exchange: the
-// Confirm may reach a replica of another release, which refuses fields that it doesn't know.
+// fingerprint or the usage of a quota, and blockedForField ("until") has the time left of a block. The actions
+// that store a premise in these fields have no other use for them. The names are part of the format that
+// replicas exchange: the Confirm may reach a replica of another release, which refuses unknown fields.
 
 // blockedForField is the field in which the question of a reset or an unblock carries the time that was left
 // of the key's block, as a duration such as "59m30s". In other actions, "until" is the end of an override.
@@ -35,6 +37,22 @@ type premise struct {
 	// fingerprint. If it has grown by the Confirm, the key was blocked again after the question.
 	endsBlock  bool
 	blockedFor time.Duration
+	// lowersQuota reports whether the action gives back tokens of a calendar quota, and quotaUsed is the usage
+	// of that quota. Requests raise the usage while the operator reads. If it has fallen by the Confirm, a
+	// colleague has probably made the same refund already.
+	lowersQuota bool
+	quotaUsed   int64
+}
+
+// premiseOfRefund returns the premise of an action that lowers the given usage.
+func premiseOfRefund(usage bucket.Usage) (p premise) {
+	for _, l := range usage.Limits {
+		if l.Limit.Calendar {
+			p.lowersQuota = true
+			p.quotaUsed += l.Used
+		}
+	}
+	return p
 }
 
 // fingerprintOf returns a short digest of facts, whatever their order.
@@ -48,6 +66,9 @@ func (p Proposal) AddPremise(form url.Values) {
 	if p.premise.fingerprint != "" {
 		form.Set(IDField, p.premise.fingerprint)
 	}
+	if p.premise.lowersQuota {
+		form.Set(IDField, strconv.FormatInt(p.premise.quotaUsed, 10))
+	}
 	if p.premise.endsBlock {
 		form.Set(blockedForField, p.premise.blockedFor.String())
 	}
@@ -55,6 +76,7 @@ func (p Proposal) AddPremise(form url.Values) {
 
 const (
 	errNewBlock = find.ConflictError("the key was blocked after you were asked")
+	errRefunded = find.ConflictError("the key got tokens back after you were asked")
 	errChanged  = find.ConflictError("the rule or its overrides were changed after you were asked")
 )
 
@@ -68,6 +90,10 @@ func (p Proposal) CheckPremise(form url.Values) error {
 	if p.premise.endsBlock && p.premise.blockedFor > named+time.Second {
 		return errNewBlock
 	}
+	usedBefore, _ := strconv.ParseInt(form.Get(IDField), 10, 64) // 0 if the field is missing
+	if p.premise.lowersQuota && p.premise.quotaUsed < usedBefore {
+		return errRefunded
+	}
 	if asked := form.Get(IDField); asked != "" && p.premise.fingerprint != "" && asked != p.premise.fingerprint {
 		return errChanged
 	}
@@ -75,4 +101,6 @@ func (p Proposal) CheckPremise(form url.Values) error {
 }
 
 // MustAskAgain reports whether an error comes from CheckPremise.
-func MustAskAgain(err error) bool { return errors.Is(err, errNewBlock) || errors.Is(err, errChanged) }
+func MustAskAgain(err error) bool {
+	return errors.Is(err, errNewBlock) || errors.Is(err, errRefunded) || errors.Is(err, errChanged)
+}

@@ -39,7 +39,7 @@ func ByPath(finder *find.Finder) map[string]Action {
 const (
 	ConfirmedField = "confirmed" // the question's ID, if the operator has confirmed it
 	AskedField     = "asked"     // the time of the question, from which a duration counts
-	IDField        = "id"        // the ID of the override to end or of the new kill switch, or a premise's fingerprint
+	IDField        = "id"        // the ID of the override to end or of the new kill switch, or a part of a premise
 )
 
 // A Proposal is a validated action that is ready to run.
