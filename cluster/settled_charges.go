@@ -7,9 +7,9 @@ import (
 )
 
 // settledCharges remembers the charges that this node has settled recently. A receipt that is used twice must
-// not refund twice. The key's owner checks that too. But it misses a second use if the charge is still in a
-// report of slack, if the refund doesn't reach it, or if the key has moved since the first use. A
-// settledCharges is safe for concurrent use.
+// not refund twice. The key's owner checks that too. But the owner misses a second use if slack admitted the
+// request and its charge isn't reported yet, if the refund doesn't reach the owner, or if the key has moved
+// since the first use. A settledCharges is safe for concurrent use.
 //
 // The table has 16,384 cells. A settled charge goes into the cell that its random serial selects, and
 // overwrites the charge that was there. So Take needs to store nothing, the memory is fixed, and a first use

@@ -92,7 +92,7 @@ func (s *seedAnswers) possibleRejecters() []string {
 // IsRejected reports whether most of the seeds that answer reject this replica. After one
 // rejection, untried seeds are assumed to reject it too.
 //
-// A deploy starts C and D with a wrong Secret. The running replicas reject them, but C and D meet
+// Suppose that a deploy starts C and D with a wrong Secret. The running replicas reject them, but C and D meet
 // each other, and look like a healthy cluster. If they became ready, the deploy would go on and
 // replace the replicas that have the counts.
 func (m *Membership) IsRejected() bool {
