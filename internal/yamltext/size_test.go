@@ -15,7 +15,7 @@ func TestHowManyEntriesFit(t *testing.T) {
 		"# Acme, Inc.: https://example.com/tickets/1, \"EMEA\"\n":    2,
 		"a: b # c, d\re: {f,g}\n":                                    7,
 		"a: {\"b #\", c, d}\n":                                       9,
-		"a: {b#c, d, e}\n":                                           7,
+		"a: {b# c, d, e}\n":                                          7,
 		`"a@gold": "5/day; 9/week",`:                                 9,
 		"- - ? [{&a !b *c 'd' |>%}]\n...\n":                          20,
 	} {
