@@ -38,3 +38,16 @@ func TestCatalogIsBounded(t *testing.T) {
 		t.Errorf("List() returned %d entries, want %d", n, maxVariants+maxNames-1)
 	}
 }
+
+func TestUnwrap(t *testing.T) {
+	type wrapper struct{ Holder[rule] }
+	node := new(struct{ Catalog[rule] })
+	var wrapped Holder[rule] = wrapper{wrapper{node}}
+	if got := Unwrap(wrapped); got != wrapped {
+		t.Errorf("Unwrap() before SetLimiter = %v, want the wrapper", got)
+	}
+	SetLimiter(node)
+	if got := Unwrap(wrapped); got != node {
+		t.Errorf("Unwrap() = %v, want the node", got)
+	}
+}
